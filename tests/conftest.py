@@ -20,9 +20,10 @@ try:
 
     from raftnode.testing.nodes import reserved_ports
     from tests.support.clock import Clock
+    from tests.support.forks.client import forking, running_servers
     from tests.support.idle_time import idle_seconds
     from tests.support.loopback_guard import LoopbackGuard
-    from tests.support.parts import PARTS, is_slow, parts_of
+    from tests.support.parts import PARTS, is_slow, may_fork, parts_of
     from tests.support.processes import releasing_ports
     from tests.support.scale import scaled
 except ModuleNotFoundError as error:
@@ -54,6 +55,7 @@ settings.load_profile("seeded")
 FIRST = frozenset(
     {"test_examples_processes.py", "test_service_examples_processes.py", "test_pytest_plugin_processes.py"}
     | {"test_silent_member.py", "test_accidents_processes.py", "test_operators_processes.py"}
+    | {"test_failures_processes.py", "test_removal_processes.py", "test_addition_processes.py", "test_planted_boot.py"}
 ) | scaled(frozenset(), {"test_installed.py", "test_kill_processes.py", "test_shared_clients_processes.py"})
 """Long files whose names come late: one worker would still run them when the others are done."""
 
@@ -119,6 +121,18 @@ def clock(request: pytest.FixtureRequest) -> Iterator[Clock | None]:
     clock = Clock(request.getfixturevalue("idle_time"))
     with clock.installed():
         yield clock
+
+
+@pytest.fixture(scope="session")
+def fork_servers() -> Iterator[str]:
+    with running_servers() as directory:
+        yield directory
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _forked_programs(request: pytest.FixtureRequest) -> Iterator[None]:
+    with forking(request.getfixturevalue("fork_servers")) if may_fork(request.path) else nullcontext():
+        yield
 
 
 @pytest.fixture(autouse=True, scope="session")

@@ -356,6 +356,6 @@ def run_in(folder: Path, cluster: ProcessCluster, line: str) -> None:
         capture_output=True,
         text=True,
         timeout=60,
-        env=os.environ | {"RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints), "PYTHONPATH": str(ROOT)},
+        env=os.environ | {"RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints)},
     )
     assert done.returncode == 0, f"{line}: {done.stderr}"

@@ -5,8 +5,7 @@ import os
 import signal
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from raftnode.wire import kv
 from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, running_cluster
 from tests.support.programs import started
+from tests.support.waiting import wait_until
 
 
 class Place:
@@ -58,13 +58,6 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
 
 def pairs(client: Client, prefix: str) -> dict[bytes, bytes]:
     return {item.key: item.value for item in client.list(prefix)}
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + READY_SECONDS
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.02)
 
 
 def test_a_configuration_follows_its_keys(place: Place) -> None:

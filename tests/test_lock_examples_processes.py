@@ -8,14 +8,15 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from raftctl import main as raftctl_main
-from raftnode.client.deadline import Deadline
 from tests.faults.machines import PATIENCE, PORT, Machines, ip
+from tests.support import waiting
 from tests.support.paths import ROOT
 from tests.support.processes import neighboring_ports
 from tests.support.programs import started
@@ -28,10 +29,7 @@ def raftctl(*words: object) -> None:
     assert raftctl_main.run(list(map(str, words))) == 0
 
 
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = Deadline(PATIENCE)
-    while not condition():
-        assert deadline.pause(0.05)
+wait_until = partial(waiting.wait_until, seconds=PATIENCE)
 
 
 class Site:

@@ -17,9 +17,9 @@ import pytest
 
 from raftnode.client import Client
 from raftnode.testing.cluster import running_node
-from tests.gateway.processes import wait_until
 from tests.support.documents import ENDPOINTS, promised_lines, write_programs
 from tests.support.processes import READY_SECONDS, free_ports
+from tests.support.waiting import wait_until
 
 EMBEDDED_ADDRESS = "127.0.0.1:7101"
 

@@ -15,7 +15,8 @@ import pytest
 from raftnode.client import Client
 from raftnode.client.variables import EndpointSource, variables_for
 from tests.support.processes import READY_SECONDS, ProcessCluster, running_cluster
-from tests.support.services import SERVICES, Program, Service, wait_until
+from tests.support.services import SERVICES, Program, Service
+from tests.support.waiting import wait_until
 
 QUICK: dict[str, dict[str, object]] = {
     "raft": {"election_timeout_min": "300ms", "election_timeout_max": "600ms", "heartbeat_interval": "50ms"}
@@ -64,19 +65,19 @@ def test_flags_are_served_whatever_happens_to_the_nodes(cluster: ProcessCluster)
     with Service(*place(cluster, "flags-a")) as a, Service(*place(cluster, "flags-b")) as b:
         assert a.ask("PUT", "/flags/new", "yes") == (400, "a flag is on or off")
         a.change("new", "on")
-        wait_until("the other service follows", lambda: b.ask("GET", "/flags/new") == (200, "on"))
+        wait_until(lambda: b.ask("GET", "/flags/new") == (200, "on"), "the other service follows")
         with killed(cluster, cluster.wait_leader()):
             a.change("new", "off")
-            wait_until("the other service follows a new leader", lambda: b.ask("GET", "/flags/new") == (200, "off"))
+            wait_until(lambda: b.ask("GET", "/flags/new") == (200, "off"), "the other service follows a new leader")
             b.change("new", "on")
-            wait_until("the first service follows, too", lambda: a.ask("GET", "/flags/new") == (200, "on"))
+            wait_until(lambda: a.ask("GET", "/flags/new") == (200, "on"), "the first service follows, too")
         with killed(cluster, *cluster.names):
             assert a.ask("PUT", "/flags/new", "off")[0] in (503, 504)
-            wait_until("both notice the outage", lambda: not a.follows() and not b.follows())
+            wait_until(lambda: not a.follows() and not b.follows(), "both notice the outage")
             assert a.ask("GET", "/flags/new") == (200, "on")
         a.change("new", "off")
-        wait_until("the other service follows again", lambda: b.ask("GET", "/flags/new") == (200, "off"))
-        wait_until("both say so", lambda: a.follows() and b.follows())
+        wait_until(lambda: b.ask("GET", "/flags/new") == (200, "off"), "the other service follows again")
+        wait_until(lambda: a.follows() and b.follows(), "both say so")
         assert b.follows()
 
 
@@ -95,16 +96,16 @@ def test_each_job_is_done_once_though_the_leader_is_killed(cluster: ProcessClust
         run_jobs(cluster, "add", f"test -e '{repaired}'")
         for job in jobs[:15]:
             add(client, job)
-        wait_until("a job is done", done.read_text)
+        wait_until(done.read_text, "a job is done")
         with killed(cluster, cluster.wait_leader()):
             for job in jobs[15:]:
                 add(client, job)
-            wait_until("only a failed job is left", lambda: owners(client) == ["failed"])
+            wait_until(lambda: owners(client) == ["failed"], "only a failed job is left")
         assert sorted(map(int, done.read_text().split())) == list(range(30))
 
         repaired.touch()
         run_jobs(cluster, "release", "failed")
-        wait_until("the job that failed is done", lambda: not owners(client))
+        wait_until(lambda: not owners(client), "the job that failed is done")
 
 
 @pytest.mark.parametrize("successor", ["w1", "w2"])
@@ -115,13 +116,13 @@ def test_the_job_of_a_dead_worker_is_done_again(cluster: ProcessCluster, tmp_pat
         # The first try hangs. The second one finds the file, and succeeds.
         run_jobs(cluster, "add", f"test -e '{begun}' || {{ echo $$ > '{begun}'; exec sleep 60; }}")
         with worker(cluster, "w1"):
-            wait_until("the job runs", lambda: begun.exists() and begun.read_text())
+            wait_until(lambda: begun.exists() and begun.read_text(), "the job runs")
         os.kill(int(begun.read_text()), signal.SIGKILL)
         assert owners(client) == ["w1"]
         with worker(cluster, successor):
             if successor != "w1":
                 run_jobs(cluster, "release", "w1")
-            wait_until("the job is done", lambda: not owners(client))
+            wait_until(lambda: not owners(client), "the job is done")
 
 
 def test_processes_share_a_rate_limit(cluster: ProcessCluster) -> None:
@@ -131,14 +132,14 @@ def test_processes_share_a_rate_limit(cluster: ProcessCluster) -> None:
         Program(*place(cluster, "limit-b"), "rate_limit.py") as b,
         Client(cluster.endpoints, timeout=READY_SECONDS) as client,
     ):
-        wait_until("both are refused requests", lambda: " refused\n" in a.text() and " refused\n" in b.text())
+        wait_until(lambda: " refused\n" in a.text() and " refused\n" in b.text(), "both are refused requests")
         first = next(client.list("limits/")).key
         leader = cluster.wait_leader()
         with killed(cluster, leader):
             cluster.wait_leader(but=[leader])
             seen = len(a.text())
-            wait_until("the limit holds again", lambda: " refused\n" in a.text()[seen:])
-        wait_until("old counters are removed", lambda: client.get(first) is None)
+            wait_until(lambda: " refused\n" in a.text()[seen:], "the limit holds again")
+        wait_until(lambda: client.get(first) is None, "old counters are removed")
     # Requests that were allowed without an answer of the cluster do not count.
     text = re.sub(r"allowed without a limit: .*\n\S+ allowed\n", "", a.text() + b.text())
     allowed = Counter(re.findall(r"^(\S+) allowed$", text, re.MULTILINE))
@@ -155,18 +156,18 @@ def test_one_scheduler_works_at_a_time(cluster: ProcessCluster) -> None:
 
         def wait_for_a_job(what: str) -> None:
             before = len(owners(client))
-            wait_until(what, lambda: len(owners(client)) > before)
+            wait_until(lambda: len(owners(client)) > before, what)
 
         wait_for_a_job("the first process schedules")
         with killed(cluster, cluster.wait_leader()):
             wait_for_a_job("it goes on with another leader")
         client.delete("scheduler/lock")
-        wait_until("it notices the loss", lambda: "standing by" in a.text())
+        wait_until(lambda: "standing by" in a.text(), "it notices the loss")
         wait_for_a_job("it gets the lock again")
         with Program(*place(cluster, "scheduler-b"), "scheduler.py", "0.25", "true") as b:
             a.process.send_signal(signal.SIGINT)
             a.process.wait(READY_SECONDS)
-            wait_until("the second process takes over", lambda: "scheduling" in b.text())
+            wait_until(lambda: "scheduling" in b.text(), "the second process takes over")
             wait_for_a_job("it schedules")
         assert {job.version for job in client.list("jobs/")} == {1}
         client.delete("scheduler/lock")

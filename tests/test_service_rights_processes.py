@@ -16,9 +16,11 @@ import pytest
 
 from raftnode.client import Client
 from raftnode.client.variables import CONFIG, CREDENTIALS, ENDPOINTS, EndpointSource, variables_for
-from raftnode.testing.nodes import reserved_ports, start_module
+from raftnode.testing.nodes import reserved_ports
+from tests.support.forks.client import start_module
 from tests.support.processes import READY_SECONDS, python_module
-from tests.support.services import SERVICES, Program, Service, wait_until
+from tests.support.services import SERVICES, Program, Service
+from tests.support.waiting import wait_until
 
 RIGHTS = {
     Path(name).stem: re.findall(r"--(read|write) ([^\s`]+)", rights)
@@ -44,7 +46,7 @@ def dev_site(path: Path) -> Iterator[Site]:
         address = f"127.0.0.1:{port}"
         with start_module("raftnode", "run", "--dev", "--listen", address, log=log) as node:
             try:
-                wait_until("the node is ready", lambda: "export RAFTCTL_ENDPOINTS" in log.read_text())
+                wait_until(lambda: "export RAFTCTL_ENDPOINTS" in log.read_text(), "the node is ready")
                 with Client(address, timeout=READY_SECONDS) as admin:
                     yield Site(path, admin, lambda _: variables_for(EndpointSource((address,))))
             finally:
@@ -104,14 +106,14 @@ def test_flags(site: Site) -> None:
     with Service(site.path / "flags.log", site.environment("flags")) as service:
         service.change("new", "on")
         site.admin.put("flags/new", "off")
-        wait_until("the service follows", lambda: service.ask("GET", "/flags/new") == (200, "off"))
+        wait_until(lambda: service.ask("GET", "/flags/new") == (200, "off"), "the service follows")
 
 
 def test_flags_with_only_the_right_to_read(site: Site) -> None:
     variables = site.environment("flags-reader")
     with Service(site.path / "reader.log", variables) as service:
         site.admin.put("flags/read", "on")
-        wait_until("the service follows", lambda: service.ask("GET", "/flags/read") == (200, "on"))
+        wait_until(lambda: service.ask("GET", "/flags/read") == (200, "on"), "the service follows")
         assert service.ask("PUT", "/flags/read", "off")[0] == (400 if variables[CREDENTIALS] else 200)
 
 
@@ -121,24 +123,24 @@ def test_jobs(site: Site, tmp_path: Path) -> None:
 
     with Program(tmp_path / "worker.log", site.environment("jobs"), "jobs.py", "work", "w1"):
         run(start(site, "jobs", "add", f"test -e '{tmp_path}/repaired'"))
-        wait_until("the job fails", lambda: owners() == ["failed"])
+        wait_until(lambda: owners() == ["failed"], "the job fails")
         (tmp_path / "repaired").touch()
         run(start(site, "jobs", "release", "failed"))
-        wait_until("the job is done", lambda: not owners())
+        wait_until(lambda: not owners(), "the job is done")
 
 
 def test_rate_limit(site: Site) -> None:
     with start(site, "rate_limit") as program:
-        wait_until("a request is refused", lambda: " refused\n" in program.text())
+        wait_until(lambda: " refused\n" in program.text(), "a request is refused")
         first = next(site.admin.list("limits/")).key
-        wait_until("old counters are removed", lambda: site.admin.get(first) is None)
+        wait_until(lambda: site.admin.get(first) is None, "old counters are removed")
 
 
 def test_scheduler(site: Site) -> None:
     """It renews its lock, and releases it after Ctrl-C."""
     with start(site, "scheduler", "0.5", "true") as program:
         # The lock's TTL is 10 seconds.
-        wait_until("it schedules beyond the TTL", lambda: len(list(site.admin.list("jobs/"))) > 22)
+        wait_until(lambda: len(list(site.admin.list("jobs/"))) > 22, "it schedules beyond the TTL")
         program.process.send_signal(signal.SIGINT)
         program.process.wait(READY_SECONDS)
     assert ("standing by" in program.text(), site.admin.get("scheduler/lock")) == (False, None)

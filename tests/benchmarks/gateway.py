@@ -26,7 +26,8 @@ from raftnode.gateway.as_json import to_json
 from raftnode.gateway.messages import PutRequest, RangeRequest
 from tests.benchmarks.costs import cluster_of, processor_time
 from tests.benchmarks.etcd import build_load, running_etcd
-from tests.gateway.processes import Gateway, running_gateway, wait_until
+from tests.gateway.processes import Gateway, running_gateway
+from tests.support.waiting import wait_until
 
 ROUNDS, CALLERS, CALLS_EACH, WATCHERS, LEASES = 5, 32, 100, 1000, 10_000
 JSON_CALLS = {"put": lambda key: PutRequest(key, bytes(256)), "range": RangeRequest}

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from raftnode.client import (
     AsyncClient,
 )
-from raftnode.client.deadline import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.support.fake_node import FakeCluster, Reply
@@ -25,13 +24,6 @@ def change(nodes: FakeCluster, command: kv.KvCommand) -> None:
 def has(nodes: FakeCluster, key: bytes) -> bytes | None:
     record = nodes.machine.record(key)
     return None if record is None else record.value
-
-
-def until(condition: Callable[[], object]) -> None:
-    """Wait until this is true."""
-    deadline = Deadline(30)
-    while not condition():
-        assert deadline.pause(0.005)
 
 
 def asynchronously(nodes: FakeCluster, body: Callable[[AsyncClient], Coroutine[Any, Any, None]]) -> None:

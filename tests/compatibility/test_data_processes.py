@@ -8,7 +8,6 @@ import os
 import shlex
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -31,6 +30,7 @@ from tests.compatibility.gateway import ALL_KEYS, call, contents, running_gatewa
 from tests.compatibility.inventory import Inventory, state_of
 from tests.compatibility.stored import find, unpack
 from tests.deployment.loopback import Loopback
+from tests.support.forks.client import start_module
 from tests.support.processes import free_ports, hold_port, python_module
 
 STORES, EMBEDDED, GATEWAYS, DEPLOYMENTS = map(find, ("*/data", "*/embedded", "*/gateway", "*/deployment"))
@@ -128,8 +128,7 @@ def hold_addresses(old: Path) -> None:
 @contextlib.contextmanager
 def running(folder: Path, address: str) -> Iterator[None]:
     """Run a node on the directory n1 in this folder. It must listen at this address."""
-    command = [sys.executable, "-m", "raftnode.main", "run", "--data-dir", str(folder / "n1")]
-    with (folder / "n1.log").open("wb") as log, subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log) as node:
+    with start_module("raftnode", "run", "--data-dir", str(folder / "n1"), log=folder / "n1.log") as node:
         try:
             raftctl(folder, "wait", "--leader", "--timeout", "30s", "-e", address)
             yield

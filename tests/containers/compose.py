@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.containers.container import Container, Mount
 from tests.containers.images import Image, build, state
-from tests.gateway.processes import wait_until
+from tests.support.waiting import wait_until
 
 APPLIED = {
     *("build", "command", "depends_on", "entrypoint", "environment", "healthcheck", "hostname", "image", "networks"),

@@ -21,7 +21,7 @@ import msgspec
 
 from tests.containers.base_image import system_options
 from tests.containers.images import Image, state
-from tests.gateway.processes import wait_until
+from tests.support.waiting import wait_until
 
 SUBNET = ipaddress.ip_network("172.30.0.0/16")
 BRIDGE = "containers"

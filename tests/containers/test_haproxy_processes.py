@@ -6,8 +6,8 @@ import textwrap
 
 from tests.containers.container import SUBNET, connection
 from tests.containers.host import ADDRESS, running_host
-from tests.gateway.processes import wait_until
 from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
 FILE = ROOT / "examples/clusters/haproxy.cfg"
 TEXT = FILE.read_text()

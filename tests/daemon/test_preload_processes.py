@@ -16,9 +16,9 @@ from raftnode.provisioning.join import JoinRequest, join
 from raftnode.storage.data_dir import read_identity
 from tests.compatibility.gateway import call, tls_of
 from tests.daemon.boot.conftest import site  # noqa: F401
-from tests.daemon.boot.helpers import until
 from tests.support.certificates import authority
 from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports, running_cluster
+from tests.support.waiting import wait_until
 
 SPY = """
 import os, sys
@@ -93,7 +93,7 @@ def test_nothing_is_imported_after_the_start(has_tls, monkeypatch):
         raftctl(f"cluster up demo --gateway --gateway-port {gateway_port}")
         for name in ("n1", "n2"):
             logged(f"demo/gateways/{name}/raftnode.log", "gateway.serving")
-        assert "raftnode.daemon.preload" in imports()
+        assert {"raftnode.daemon.preload", "typer", "pydantic", "rich"} & set(imports()) == {"raftnode.daemon.preload"}
 
         call(gateway, "kv/put", tls, key=b"color", value=b"blue")
         call(gateway, "lease/grant", tls, TTL=600)
@@ -129,15 +129,15 @@ def test_a_node_of_the_boot_line_asks_for_its_vote_with_tls_and_imports_nothing(
     site.write_file(["n1", "n2"])
     for name in ("n1", "n2"):
         site.start(name, "--credentials", own[name])
-    until(lambda: site.ask("n1", trust).answers and site.ask("n2", trust).answers)
+    wait_until(lambda: site.ask("n1", trust).answers and site.ask("n2", trust).answers)
     request = JoinRequest((site.addresses["n1"],), "n3", site.addresses["n3"], tmp_path / "n3", timeout=READY_SECONDS)
     join(replace(request, credentials=own["n3"], wants_vote=True))
     site.start("n3", "--credentials", own["n3"], "--data-dir", tmp_path / "n3")
-    until(lambda: site.ask("n3", trust).answers)
+    wait_until(lambda: site.ask("n3", trust).answers)
     assert "raftnode.daemon.preload" in imports()
 
     site.write_file()
-    until(lambda: not read_identity("n3").wants_vote)
+    wait_until(lambda: not read_identity("n3").wants_vote)
     assert imports() == []
 
 

@@ -11,13 +11,14 @@ import shlex
 import subprocess
 import sys
 import tempfile
-import time
 import tomllib
 import uuid
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 from tests.compatibility.releases import COMMITS, LAST
+from tests.support import waiting
 from tests.support.documents import OPERATIONS, blocks
 from tests.support.git import git_output
 from tests.support.paths import ROOT
@@ -57,11 +58,7 @@ def host(*words: str | Path) -> str:
     return done.stdout
 
 
-def wait_until(condition: Callable[[], object], what: str) -> None:
-    deadline = time.monotonic() + STEP_SECONDS
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.2)
+wait_until = partial(waiting.wait_until, seconds=STEP_SECONDS)
 
 
 def requirement_sets() -> Iterator[list[str]]:

@@ -3,12 +3,13 @@
 import asyncio
 import contextlib
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
 from raftnode.embedded import Machine, Node, command
 from tests.support.processes import READY_SECONDS, free_ports
+from tests.support.waiting import until
 
 
 class Registers(Machine):
@@ -85,13 +86,6 @@ class CountersWithSum(Machine):
 
 def address() -> str:
     return f"127.0.0.1:{free_ports(1)[0]}"
-
-
-async def until(condition: Callable[[], object]) -> None:
-    """Wait for something that another thread does."""
-    async with asyncio.timeout(READY_SECONDS):
-        while not condition():
-            await asyncio.sleep(0.01)
 
 
 class Nodes:

@@ -17,8 +17,9 @@ from raftctl.recovery.dated_id import dated_id
 from raftnode.client import NotDone, Refused
 from raftnode.embedded import Node
 from raftnode.wire.client import NodeStatus
-from tests.embedded.nodes import Counters, Nodes, address, cluster, until
+from tests.embedded.nodes import Counters, Nodes, address, cluster
 from tests.support.processes import python_module
+from tests.support.waiting import until
 
 SHORT_S = 0.5
 

@@ -12,8 +12,9 @@ from raftnode.embedded import Machine, NodeFailed, command
 from raftnode.replica.levels import Levels
 from raftnode.storage.data_dir import DataDir, read_identity
 from tests.embedded.adapters import box
-from tests.embedded.nodes import Nodes, address, cluster, until
+from tests.embedded.nodes import Nodes, address, cluster
 from tests.embedded.samples import BERLIN, NEW_YEAR, REPEATED, order
+from tests.support.waiting import until
 
 
 class Calendar(Machine):

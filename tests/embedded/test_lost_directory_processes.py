@@ -9,9 +9,10 @@ import pytest
 
 from raftnode.client import NotDone
 from raftnode.embedded import Node, NodeFailed
-from tests.embedded.nodes import Counters, Nodes, address, cluster, until
+from tests.embedded.nodes import Counters, Nodes, address, cluster
 from tests.support.certificates import authority
 from tests.support.processes import READY_SECONDS
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)

@@ -29,8 +29,9 @@ from raftnode.embedded.local import LocalCall, LocalCalls
 from raftnode.storage.data_dir import FORMAT_EMBEDDED, read_identity
 from raftnode.wire.address import parse_address
 from raftnode.wire.client import ErrorCode, EvaluateWrite, GetStatus, Write
-from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, until
+from tests.embedded.nodes import Counters, CountersWithSum, Registers, address
 from tests.support.processes import READY_SECONDS, ProcessCluster
+from tests.support.waiting import until
 
 Alone = Callable[..., Node[Any]]
 

@@ -10,8 +10,9 @@ from raftnode.client import NotDone, Refused
 from raftnode.client.dispatch.lanes import CALLS_MAX
 from raftnode.embedded import NodeFailed
 from raftnode.wire.address import parse_address
-from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, cluster, until
+from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, cluster
 from tests.support.processes import READY_SECONDS
+from tests.support.waiting import until
 
 
 def test_every_node_takes_calls_and_each_is_applied_once_while_leaders_change(tmp_path: Path) -> None:

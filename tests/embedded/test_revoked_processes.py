@@ -15,8 +15,9 @@ from raftnode.client import NotDone
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.embedded import NodeFailed
 from raftnode.wire.tls import Credentials
-from tests.embedded.nodes import Counters, Nodes, address, cluster, until
+from tests.embedded.nodes import Counters, Nodes, address, cluster
 from tests.support.processes import python_module
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)

@@ -12,8 +12,9 @@ from raftnode.cli_common.errors import EXIT_USAGE
 from raftnode.config.access_file import AccessList
 from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.wire.tls import Credentials
-from tests.embedded.nodes import Counters, Nodes, until
+from tests.embedded.nodes import Counters, Nodes
 from tests.support.processes import python_module
+from tests.support.waiting import until
 
 
 def run(command: list[str]) -> subprocess.CompletedProcess[str]:

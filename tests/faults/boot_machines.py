@@ -11,10 +11,11 @@ from raftnode.client.connections.guard import load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import Answers, ask_all
 from raftnode.config import data_files
-from raftnode.testing.nodes import LOG_LINES, start_module
+from raftnode.testing.nodes import LOG_LINES
 from raftnode.wire.client import GetStatus, StatusResult
 from tests.simulation.boot.story import Listing
 from tests.support.certificates import authority
+from tests.support.forks.client import start_module
 from tests.support.processes import free_ports
 
 PATIENCE = 300.0

@@ -79,19 +79,21 @@ def copy(endpoints: list[str]) -> dict[int, dict[bytes, bytes]]:
 def disturb(cluster: RaftCluster, ended: threading.Event) -> int:
     """Do something to one node after the other, and return how often."""
     rng, give_up, faults = random.Random(SEED), time.monotonic() + FOLLOWED_SECONDS, 0
-    while time.monotonic() < give_up:
-        faults += 1
-        if rng.random() < 0.4:
-            killed = cluster.kill_leader()
-            time.sleep(rng.uniform(0.0, 1.0))
-            cluster.start(killed)
-        else:
-            fault: Callable[[str], object] = rng.choice((cluster.freeze, cluster.cut))
-            fault(rng.choice(("n1", "n2", "n3")))
-            time.sleep(rng.uniform(0.0, 4.0))
-            cluster.heal()
-        cluster.wait_leader()
-    ended.set()
+    try:
+        while time.monotonic() < give_up:
+            faults += 1
+            if rng.random() < 0.4:
+                killed = cluster.kill_leader()
+                time.sleep(rng.uniform(0.0, 1.0))
+                cluster.start(killed)
+            else:
+                fault: Callable[[str], object] = rng.choice((cluster.freeze, cluster.cut))
+                fault(rng.choice(("n1", "n2", "n3")))
+                time.sleep(rng.uniform(0.0, 4.0))
+                cluster.heal()
+            cluster.wait_leader()
+    finally:
+        ended.set()
     return faults
 
 

@@ -27,9 +27,10 @@ from raftnode.client import Client
 from tests.benchmarks import costs
 from tests.faults.clusters import assert_members_equal
 from tests.faults.routine import PREFIX, routine
-from tests.gateway.processes import WAIT_S, Gateway, running_gateway, wait_until
+from tests.gateway.processes import WAIT_S, Gateway, running_gateway
 from tests.support.processes import ProcessCluster
 from tests.support.scale import DEEP
+from tests.support.waiting import wait_until
 
 PERIODS: Final = 12
 PERIOD_SECONDS: Final = 300

@@ -4,16 +4,17 @@ import contextlib
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from raftnode.client import Client, LockLost, NotDone, OutcomeUnknown
-from raftnode.client.deadline import Deadline
 from tests.faults.clusters import leaves, running_cluster
 from tests.faults.disk import fill_up, small_disk
+from tests.support import waiting
 from tests.support.processes import ProcessCluster, python_module
 from tests.support.scale import DEEP, SECONDS_MAX
 
@@ -24,10 +25,7 @@ JOB = "flock -n job.lock sh -c 'while :; do date +%s%N >>beats; sleep 0.2; done'
 """It notes that it runs, or that another copy still does."""
 
 
-def until(condition: Callable[[], object], what: str) -> None:
-    deadline = Deadline(60)
-    while not condition():
-        assert deadline.pause(0.1), what
+wait_until = partial(waiting.wait_until, seconds=60)
 
 
 class Programs:
@@ -81,10 +79,10 @@ class Programs:
             client.put(self.keys[-1], "x" * 100_000)
         beats, moments = (self.path / "beats").stat().st_size, len(self.moments)
         expected = [f"put {key}" for key in self.keys]
-        until(lambda: (self.path / "seen").read_text().splitlines() == expected, f"{phase}: the watch")
-        until(lambda: all(self.keys[-1] in mirror for mirror in self.mirrors), f"{phase}: the mirrors")
-        until(lambda: (self.path / "beats").stat().st_size > beats, f"{phase}: the elected command")
-        until(lambda: len({token for _, token in self.moments[moments:]}) > 1, f"{phase}: the services")
+        wait_until(lambda: (self.path / "seen").read_text().splitlines() == expected, f"{phase}: the watch")
+        wait_until(lambda: all(self.keys[-1] in mirror for mirror in self.mirrors), f"{phase}: the mirrors")
+        wait_until(lambda: (self.path / "beats").stat().st_size > beats, f"{phase}: the elected command")
+        wait_until(lambda: len({token for _, token in self.moments[moments:]}) > 1, f"{phase}: the services")
         assert [process.poll() for process in self.processes] == [None] * 3
         assert not [service.exception() for service in self.services if service.done()]
 

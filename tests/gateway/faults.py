@@ -8,12 +8,13 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
-from raftnode.testing.nodes import start_module
 from raftnode.testing.proxy import Streams
 from tests.faults.clusters import proxied_cluster
-from tests.gateway.processes import Gateway, wait_until
+from tests.gateway.processes import Gateway
+from tests.support.forks.client import start_module
 from tests.support.processes import ProcessCluster, free_ports, frozen
 from tests.support.proxy import Faults, FaultyProxy
+from tests.support.waiting import wait_until
 
 NODES = (1, 2, 3)
 SOURCES = {node: f"127.0.0.{10 + node}" for node in NODES}

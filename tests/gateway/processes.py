@@ -6,8 +6,7 @@ import json
 import socket
 import ssl
 import subprocess
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -16,7 +15,9 @@ from grpclib.client import Channel, StreamStreamMethod, UnaryUnaryMethod
 from grpclib.encoding.base import CodecBase
 
 from raftnode.gateway.as_protobuf import from_protobuf, to_protobuf
-from raftnode.testing.nodes import reserved_ports, start_module
+from raftnode.testing.nodes import reserved_ports
+from tests.support.forks.client import start_module
+from tests.support.waiting import wait_until
 
 WAIT_S = 30.0
 
@@ -81,13 +82,6 @@ def unary(channel: Channel, name: str, response: type) -> UnaryUnaryMethod:
 
 def streaming(channel: Channel, name: str, response: type) -> StreamStreamMethod:
     return StreamStreamMethod(channel, _path(name), object, response)
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
 
 
 @contextlib.contextmanager

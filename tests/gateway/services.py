@@ -157,12 +157,6 @@ def limited_to(name: str, role: str, prefixes: tuple[bytes, ...]) -> Caller:
     return caller_with(Identity("demo", CLIENT, name, (role,), prefixes))
 
 
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while not condition():
-            await asyncio.sleep(0.005)
-
-
 async def is_allowed(gateways: Gateways, service: Service, caller: Caller, name: str, request: Any) -> bool:
     if name == "watch":
         return "permission denied" not in (await gateways.watch(service, caller, **request)).created.cancel_reason

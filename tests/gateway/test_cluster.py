@@ -18,10 +18,11 @@ from raftnode.wire import kv
 from raftnode.wire.client import QuotaStatus
 from raftnode.wire.gateway import member_key
 from raftnode.wire.leases import LEASE_LEVEL
-from tests.gateway.services import Gateways, Service, error_of, keys, put, until, with_gateways
+from tests.gateway.services import Gateways, Service, error_of, keys, put, with_gateways
 from tests.support.fake_node import FakeCluster, FakeNode
 from tests.support.paths import ROOT
 from tests.support.processes import free_ports
+from tests.support.waiting import until
 
 
 @with_gateways

@@ -10,19 +10,8 @@ from raftnode.gateway import messages as etcd
 from raftnode.gateway import watches
 from raftnode.gateway.caller import ANONYMOUS
 from raftnode.wire.txn import Assign, DeleteRange, Txn
-from tests.gateway.services import (
-    Gateways,
-    Service,
-    error_of,
-    grant,
-    keys,
-    limited_to,
-    only,
-    put,
-    read,
-    until,
-    with_gateways,
-)
+from tests.gateway.services import Gateways, Service, error_of, grant, keys, limited_to, only, put, read, with_gateways
+from tests.support.waiting import until
 
 Waiter = asyncio.Task[etcd.LockResponse]
 

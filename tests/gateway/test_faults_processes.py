@@ -22,12 +22,13 @@ from tests.gateway.faults import (
     lose_responses,
 )
 from tests.gateway.links import LINKS
-from tests.gateway.processes import WAIT_S, wait_until
+from tests.gateway.processes import WAIT_S
 from tests.gateway.watchers import Event, Newcomer, Watcher, stored_events
 from tests.gateway.workload import Client, Holder, Workload, Writer
 from tests.simulation.history import write_history
 from tests.simulation.linearizability import violations
 from tests.support.scale import DEEP, FAULT_ROUNDS, GATEWAY_FAULT_CYCLES, SECONDS_MAX
+from tests.support.waiting import wait_until
 
 WRITES = 30
 """How many writes must succeed during each fault. A sixth as many must succeed for each writer after it."""

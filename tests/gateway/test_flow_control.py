@@ -16,7 +16,7 @@ from raftnode.gateway.memory import Budget, Memory, Reservation
 from tests.gateway.frames import prefixed
 from tests.gateway.processes import Codec, unary
 from tests.gateway.servers import GrpcClient, Rig, play
-from tests.gateway.services import until
+from tests.support.waiting import until
 
 LARGE = 5 << 20
 """More than the buffers of a socket hold. The server has room for one such response."""

@@ -14,11 +14,11 @@ from cryptography import x509
 
 from docs.tools.pages import parse
 from raftnode.testing.nodes import watched_group
-from tests.gateway.processes import wait_until
 from tests.support.certificates import authority
 from tests.support.documents import shell_environment
 from tests.support.paths import ROOT
 from tests.support.processes import free_ports, neighboring_ports
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(
     not (shutil.which("etcd") and shutil.which("etcdctl")), reason="etcd or etcdctl is not installed"

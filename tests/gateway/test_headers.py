@@ -11,8 +11,9 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.leases import Revoke
 from raftnode.wire.txn import Assign, Txn
-from tests.gateway.services import grant, keys, put, read, renewals, until, with_gateways
+from tests.gateway.services import grant, keys, put, read, renewals, with_gateways
 from tests.support.fake_node import Later
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)

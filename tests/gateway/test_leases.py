@@ -19,7 +19,8 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant, lease_key
 from raftnode.wire.txn import Assign, Txn
-from tests.gateway.services import Gateways, error_of, grant, keep_alive, keys, put, read, until, with_gateways
+from tests.gateway.services import Gateways, error_of, grant, keep_alive, keys, put, read, with_gateways
+from tests.support.waiting import until
 
 
 @with_gateways

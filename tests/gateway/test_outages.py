@@ -11,7 +11,8 @@ from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import ANONYMOUS
 from raftnode.gateway.errors import Code, EtcdError, no_leader
 from raftnode.wire.client import ErrorCode, Failed
-from tests.gateway.services import Gateways, error_of, grant, keys, only, put, until, with_gateways
+from tests.gateway.services import Gateways, error_of, grant, keys, only, put, with_gateways
+from tests.support.waiting import until
 
 
 @pytest.fixture(autouse=True)

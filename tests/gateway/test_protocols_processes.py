@@ -23,8 +23,9 @@ from raftnode.gateway.limits import HEADER_BYTES_MAX, HELD_BYTES_MAX, SMALL_BYTE
 from raftnode.gateway.no_grpc import install_advice
 from raftnode.testing.cluster import running_node
 from tests.gateway.frames import Frames, prefixed
-from tests.gateway.processes import WAIT_S, Gateway, running_gateway, streaming, unary, wait_until
+from tests.gateway.processes import WAIT_S, Gateway, running_gateway, streaming, unary
 from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

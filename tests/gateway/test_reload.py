@@ -16,7 +16,8 @@ from raftnode.gateway.mirror import Mirror
 from raftnode.wire import kv
 from raftnode.wire.gateway import member_key
 from raftnode.wire.replay import Replay
-from tests.gateway.services import Gateways, error_of, grant, keys, only, put, until, with_gateways
+from tests.gateway.services import Gateways, error_of, grant, keys, only, put, with_gateways
+from tests.support.waiting import until
 
 
 @pytest.mark.long

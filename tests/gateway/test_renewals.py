@@ -11,8 +11,9 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant
 from raftnode.wire.replay import Scan
-from tests.gateway.services import error_of, grant, keys, put, renewals, txn, until, with_gateways
+from tests.gateway.services import error_of, grant, keys, put, renewals, txn, with_gateways
 from tests.support.fake_node import Later
+from tests.support.waiting import until
 
 SHORT, LONG = 7, 8
 FULL = wire.Failed(0, wire.ErrorCode.NO_SPACE, "the disk is full")

@@ -17,8 +17,9 @@ from raftnode.wire import client as wire
 from raftnode.wire.identity import CLIENT, Identity
 from raftnode.wire.revocations import by_serial
 from raftnode.wire.tls import Credentials
-from tests.gateway.processes import running_gateway, wait_until
+from tests.gateway.processes import running_gateway
 from tests.support.certificates import authority
+from tests.support.waiting import wait_until
 
 KEY = {"key": "YS9i", "serializable": True}
 TOKENS = [Token(Identity("", CLIENT, "ci", ("reader",)), hashlib.sha256(s).hexdigest()) for s in (b"one", b"two")]

@@ -18,8 +18,9 @@ from raftnode.gateway.limits import SMALL_BYTES
 from raftnode.gateway.tls import GatewayTls
 from raftnode.testing.nodes import NodeProcesses, reserved_ports
 from raftnode.wire.identity import CLIENT, Identity
-from tests.gateway.processes import Gateway, running_gateway, unary, wait_until
+from tests.gateway.processes import Gateway, running_gateway, unary
 from tests.support.certificates import Authority, authority, trust
+from tests.support.waiting import wait_until
 
 PUT = {"key": "YS9i"}
 OUTSIDE = {"key": "Yg=="}

@@ -16,8 +16,8 @@ from raftnode.wire.identity import CLIENT, ROLES, Identity, Right
 from raftnode.wire.traffic import Traffic, decode_page
 from tests.gateway.frames import prefixed
 from tests.gateway.servers import GrpcClient, play
-from tests.gateway.services import until
 from tests.support.certificates import authority
+from tests.support.waiting import until
 
 
 def rows(rig):

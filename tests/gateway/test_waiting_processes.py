@@ -9,8 +9,9 @@ from grpclib import GRPCError
 
 from raftnode.gateway import messages as m
 from raftnode.gateway.errors import no_leader
-from tests.gateway.processes import running_gateway, streaming, unary, wait_until
+from tests.gateway.processes import running_gateway, streaming, unary
 from tests.support.processes import frozen, running_cluster
+from tests.support.waiting import wait_until
 
 JOB = "am9i"
 """The name "job" in base64."""

@@ -2,10 +2,11 @@
 
 import signal
 
-from tests.gateway.processes import running_gateway, wait_until
+from tests.gateway.processes import running_gateway
 from tests.monitoring.promtool import needs_promtool
 from tests.monitoring.stages import check_stages
 from tests.support.processes import ProcessCluster, free_ports, running_cluster
+from tests.support.waiting import wait_until
 
 
 def scrape(cluster):

@@ -18,8 +18,9 @@ import pytest
 from raftctl.cli import registry
 from raftctl.main import main
 from raftnode.client.deadline import Deadline
-from raftnode.testing.nodes import READY_SECONDS, start_module
+from raftnode.testing.nodes import READY_SECONDS
 from tests.raftctl.conftest import Cli, Outcome
+from tests.support.forks.client import start_module
 from tests.support.forwarded import ForwardedCluster, refusing
 
 

@@ -10,9 +10,10 @@ from typing import NamedTuple
 import pytest
 
 from raftnode.client import Client
-from raftnode.testing.nodes import start_module
-from tests.gateway.processes import running_gateway, wait_until
+from tests.gateway.processes import running_gateway
+from tests.support.forks.client import start_module
 from tests.support.processes import READY_SECONDS, free_ports, python_module
+from tests.support.waiting import wait_until
 
 
 class DevNode(NamedTuple):

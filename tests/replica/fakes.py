@@ -6,6 +6,7 @@ import random
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Hashable
 from contextlib import asynccontextmanager
+from functools import partial
 
 from raftnode import __version__
 from raftnode.config.settings import NodeSettings
@@ -18,6 +19,7 @@ from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, REJECT_CLUSTER, Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
 from raftnode.wire.peer import PeerFrame
+from tests.support import waiting
 
 CLUSTER = "c1"
 
@@ -166,11 +168,7 @@ async def running(
             raise AssertionError(f"failed without its line: {task.exception()!r}")
 
 
-async def until(condition: Callable[[], object]) -> None:
-    """Wait until `condition()` holds; fails after 10 s."""
-    async with asyncio.timeout(10):
-        while not condition():
-            await asyncio.sleep(0.002)
+until = partial(waiting.until, seconds=10)
 
 
 class Wire:

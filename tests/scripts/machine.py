@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from raftnode.client.deadline import Deadline
+from tests.support.forks.client import fork_variables
 from tests.support.paths import ROOT
 
 HERE = Path(__file__).parent
@@ -89,6 +90,7 @@ class Machine(ExitStack):
         self.callback(shutil.rmtree, folder)
         self.callback(self._kill_processes)
         self.environment = {
+            **fork_variables(),
             "HOME": str(self.home),
             "TMPDIR": str(folder / "tmp"),
             "PATH": REAL_PATH,

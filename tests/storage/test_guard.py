@@ -27,8 +27,9 @@ from raftnode.storage.data_dir_check import DataDirCheck
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.guard import LATE_VOLUME, DataDirTaken
 from raftnode.storage.wal import Wal
-from tests.embedded.nodes import Counters, address, until
+from tests.embedded.nodes import Counters, address
 from tests.storage.directories import make
+from tests.support.waiting import until
 
 
 class Volume:

@@ -24,10 +24,10 @@ from unittest import mock
 from raftnode.client.connections.guard import load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
-from raftnode.testing.nodes import start_module
 from raftnode.testing.proxy import Proxy
 from raftnode.wire.client import GetStatus, NodeStatus
 from tests.support.certificates import authority
+from tests.support.forks.client import start_module
 from tests.support.processes import PATIENT, READY_SECONDS, ProcessCluster, Settings
 
 POLICIES = ("round robin", "random", "leader")

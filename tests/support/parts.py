@@ -9,6 +9,14 @@ SLOW = (
 )
 """The files with tests of real programs or of the tests themselves: they take as long as all others together."""
 
+REAL_STARTS = (
+    *("test_start_*", "test_imports_*", "test_preload_*", "test_up_and_down_*", "test_pytest_plugin_*"),
+    *("test_ctrl_c_*", "test_reload_*", "test_process_tree_*", "test_build_*"),
+    *("test_python_processes.py", "test_python_builds_*", "test_day_*", "helm/*", "containers/*"),
+    *("benchmarks/test_terminal_*", "test_hour_*", "kubernetes/*"),
+)
+"""The tests of starting, signals, forks and packages, and those that measure. Their programs are no forks."""
+
 DEEP_PARTS = {
     "hour": ("test_hour_processes.py",),
     "machines": ("deployment/test_day_processes.py",),
@@ -30,6 +38,10 @@ PARTS = ("quick", "slow", *DEEP_PARTS)
 
 def is_slow(file: Path) -> bool:
     return any(map(file.match, SLOW))
+
+
+def may_fork(file: Path) -> bool:
+    return file.match("*_processes.py") and not any(map(file.match, REAL_STARTS))
 
 
 def parts_of(file: Path) -> tuple[str, str]:

@@ -13,6 +13,7 @@ from pathlib import Path
 from raftnode.testing.nodes import READY_SECONDS as READY_SECONDS
 from raftnode.testing.nodes import NodeProcesses, Settings, reserve_port
 from raftnode.wire.client import NodeStatus
+from tests.support.forks.client import start_module
 
 MEMORY_MAX = 400 * 1024 * 1024
 """More than any node may take, whatever others ask of it."""
@@ -90,6 +91,13 @@ class ProcessCluster(NodeProcesses):
     ) -> None:
         addresses = addresses or [f"127.0.0.1:{port}" for port in free_ports(size)]
         super().__init__(path, addresses, settings, listen=listen)
+
+    def start(self, *names: str, program: Sequence[str] = ("raftnode",)) -> None:
+        """Start nodes as forks. Those of the shipped `RaftCluster` cannot be, because it waits for its children."""
+        for name in names or set(self.names).difference(self.running):
+            assert name not in self.running
+            line = (*program, "run", "--data-dir", str(self.data_dir(name)))
+            self._processes[name] = start_module(*line, log=self.log_file(name))
 
     def peak_bytes(self, name: str) -> int:
         """Return the most memory that a node's process has had."""

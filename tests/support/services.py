@@ -7,14 +7,14 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import Self
 
-from raftnode.client.deadline import Deadline
 from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS
+from tests.support.waiting import wait_until
 
 SERVICES = ROOT / "examples" / "services"
 
@@ -46,13 +46,6 @@ class Program:
         return self.log.read_text()
 
 
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    """Return as soon as the condition holds."""
-    deadline = Deadline(READY_SECONDS)
-    while not condition():
-        assert deadline.pause(), f"waited {READY_SECONDS:.0f} s in vain: {what}"
-
-
 class Service(Program):
     """flags.py under uvicorn, on a port that the system chooses."""
 
@@ -62,7 +55,7 @@ class Service(Program):
     @cached_property
     def port(self) -> int:
         """The port, once uvicorn listens."""
-        wait_until("uvicorn listens", lambda: "Uvicorn running on" in self.text())
+        wait_until(lambda: "Uvicorn running on" in self.text(), "uvicorn listens")
         return int(re.findall(r"running on http://127\.0\.0\.1:(\d+) ", self.text())[0])
 
     def ask(self, method: str, path: str, body: str | None = None) -> tuple[int, str]:
@@ -75,7 +68,7 @@ class Service(Program):
 
     def change(self, flag: str, value: str) -> None:
         """Change a flag, as often as it takes. The service must have the new value at once."""
-        wait_until("the flag changes", lambda: self.ask("PUT", f"/flags/{flag}", value) == (200, value))
+        wait_until(lambda: self.ask("PUT", f"/flags/{flag}", value) == (200, value), "the flag changes")
         assert self.ask("GET", f"/flags/{flag}") == (200, value)
 
     def follows(self) -> bool:

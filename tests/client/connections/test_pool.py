@@ -13,9 +13,9 @@ from raftnode.client.connections.pool import UNCHECKED_REUSE_S, ConnectionPool
 from raftnode.client.connections.sockets import is_readable
 from raftnode.client.deadline import Deadline
 from raftnode.wire.client import GetStatus
-from tests.client.helpers import until
 from tests.support.clock import Clock
 from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def fill(pool: ConnectionPool, node: FakeNode) -> list[Connection]:
 
 def leave_reply_unread(connection: Connection) -> None:
     connection.ping()
-    until(lambda: is_readable(connection.socket))
+    wait_until(lambda: is_readable(connection.socket))
 
 
 def are_open(connections: list[Connection]) -> list[bool]:

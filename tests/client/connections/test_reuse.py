@@ -21,9 +21,9 @@ from raftnode.client.dispatch.fanout import Round
 from raftnode.client.dispatch.lanes import FIRST_WAITING, MAIN, URGENT
 from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.wire import client as wire
-from tests.client.helpers import until
 from tests.client.relay import Relay
 from tests.support.fake_node import SILENCE, FakeCluster
+from tests.support.waiting import wait_until
 
 SHORT_S = 0.15
 LONG_S = 10.0
@@ -118,7 +118,7 @@ def test_a_handshake_advances_during_calls_to_other_nodes(link: Link, nodes: Fak
     round_ = Round([link.relay.address], Deadline(LONG_S), enough=lambda _: bool(round_.active))
     link.run(lambda: link.network.ask_all(round_, STATUS))
     link.run(lambda: link.network.call(nodes.nodes[2].address, STATUS, Deadline(LONG_S), LONG_S))
-    until(lambda: nodes.nodes[1].hellos)
+    wait_until(lambda: nodes.nodes[1].hellos)
     assert link.call(LONG_S)
     assert link.relay.connections == 1
 
@@ -149,7 +149,7 @@ def test_threads_that_time_out_together_ping_each_connection_once(nodes: FakeClu
         for connection in connections:
             with pytest.raises(ConnectionFailed):
                 connection.ask(STATUS, deadline)
-        until(lambda: all(connection.liveness.is_suspect for connection in connections))
+        wait_until(lambda: all(connection.liveness.is_suspect for connection in connections))
         with mock.patch.object(Connection, "ping", autospec=True, side_effect=Connection.ping) as ping:
             for connection in connections:
                 pool.keep_unanswered(connection)
@@ -180,7 +180,7 @@ def test_a_renewal_shares_its_connection_only_with_statuses(nodes: FakeCluster, 
     async def story() -> None:
         with contextlib.closing(AsyncioNetwork(ClusterGuard())) as network:
             waiting = asyncio.ensure_future(network.call(node.address, ahead, Deadline(LONG_S), LONG_S))
-            await asyncio.to_thread(until, lambda: node.requests)
+            await asyncio.to_thread(wait_until, lambda: node.requests)
             await network.call(node.address, wire.KeepAlive(0, []), Deadline(LONG_S), LONG_S)
             waiting.cancel()
 
@@ -196,12 +196,12 @@ def test_closing_an_asyncio_client_closes_its_retired_connections(nodes: FakeClu
         async with AsyncClient(node.address) as client:
             network = client._network
             waiting = asyncio.ensure_future(network.call(node.address, WATCH, Deadline(600), LONG_S))
-            await asyncio.to_thread(until, lambda: node.requests)
+            await asyncio.to_thread(wait_until, lambda: node.requests)
             network.retire(node.address)
             assert node.open_connections == 1
         with pytest.raises(ConnectionFailed):
             await asyncio.wait_for(waiting, LONG_S)
-        await asyncio.to_thread(until, lambda: not node.open_connections)
+        await asyncio.to_thread(wait_until, lambda: not node.open_connections)
 
     nodes.interfere = lambda *_: SILENCE
     asyncio.run(story())

@@ -26,8 +26,9 @@ from raftnode.client.locks import lease as lease_time
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.leases import Revoke, lease_key
-from tests.client.helpers import KEY, asynchronously, change, has, until
+from tests.client.helpers import KEY, asynchronously, change, has
 from tests.support.fake_node import SILENCE, FakeCluster
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -47,7 +48,7 @@ def test_one_request_renews_a_lease_and_a_lock_and_one_revision_ends_the_keys(
         client.put("a/4", "v", lease=lease.id)
         before = client.put("a/3", "detached").revision
         both = [(KEY, lock.token)], [(lease.id, "")]
-        until(
+        wait_until(
             lambda: [(r.keys, r.leases) for r in nodes.nodes[1].requests if type(r) is wire.KeepAlive].count(both) > 1
         )
         assert (client.ttl("a/1"), lock._holding().lease.ttl) == (20, 30)
@@ -124,7 +125,7 @@ def test_a_loss_is_reported_once(nodes: FakeCluster, client: Client, cause: str)
         nodes.interfere = lambda _, request: SILENCE if type(request) is wire.KeepAlive else None
     else:
         client.close()
-    until(lambda: losses)
+    wait_until(lambda: losses)
     for call in (lease.check, lease.revoke):
         with pytest.raises(LeaseLost):
             call()

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from raftnode.testing.cluster import running_cluster
-from tests.client.helpers import until
+from tests.support.waiting import wait_until
 
 
 def test_a_renewed_lease_survives_a_leader_and_an_abandoned_one_expires(tmp_path: Path) -> None:
@@ -14,6 +14,6 @@ def test_a_renewed_lease_survives_a_leader_and_an_abandoned_one_expires(tmp_path
             with cluster.client() as other:
                 other.put("abandoned", "v", lease=other.lease(13).grant())
             cluster.kill_leader()
-            until(lambda: client.get("abandoned") is None)
+            wait_until(lambda: client.get("abandoned") is None)
             assert client.get("kept")
         assert client.get("kept") is None

@@ -31,9 +31,10 @@ from raftnode.client.locks.lease import now
 from raftnode.client.watches import cache
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.client.helpers import KEY, asynchronously, change, has, until
+from tests.client.helpers import KEY, asynchronously, change, has
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 from tests.support.programs import in_threads, run_program
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -76,7 +77,7 @@ def test_locks_are_renewed_while_their_blocks_run(client: Client, skip: Callable
     with client.lock("a") as one, client.lock("b") as two:
         for _ in range(4):
             skip(10)
-            until(lambda: all(lock._holding().lease.renew_at > now() + 5 for lock in (one, two)))
+            wait_until(lambda: all(lock._holding().lease.renew_at > now() + 5 for lock in (one, two)))
         one.check()
         two.check()
 
@@ -91,7 +92,7 @@ def test_a_lost_lock_is_noticed(nodes: FakeCluster, client: Client) -> None:
             change(nodes, kv.PutExpiring(KEY, b"h2", 30_000))
             with pytest.raises(LockLost):
                 client.put("report/last", "2", locked=lock)
-            until(lambda: _is_lost(lock))
+            wait_until(lambda: _is_lost(lock))
 
     with pytest.raises(LockLost, match="before the block ended"):
         work()
@@ -113,7 +114,7 @@ def test_without_renewals_check_raises_in_time(nodes: FakeCluster, client: Clien
     def work() -> None:
         with client.lock(KEY, ttl=0.3) as lock:
             lock._renewer.remove(lock._holding())
-            until(lambda: _is_lost(lock))
+            wait_until(lambda: _is_lost(lock))
             raise ZeroDivisionError
 
     with pytest.raises(ZeroDivisionError):
@@ -194,9 +195,9 @@ def test_a_kept_key_exists_while_its_block_runs(nodes: FakeCluster, client: Clie
     change(nodes, kv.PutExpiring(b"api/h1", b"old", 30_000))
     with client.keep("api/h1", "127.0.0.1:80"):
         assert has(nodes, b"api/h1") == b"127.0.0.1:80"
-        until(lambda: nodes.count(wire.Watch))
+        wait_until(lambda: nodes.count(wire.Watch))
         change(nodes, kv.Delete(b"api/h1"))
-        until(lambda: has(nodes, b"api/h1") == b"127.0.0.1:80")
+        wait_until(lambda: has(nodes, b"api/h1") == b"127.0.0.1:80")
     assert has(nodes, b"api/h1") is None
 
 
@@ -217,13 +218,13 @@ def test_a_kept_key_is_removed_if_its_block_ends_while_it_is_created_again(
             released.set()
 
     with client.keep("api/h1", "127.0.0.1:80"):
-        until(lambda: nodes.count(wire.Watch))
+        wait_until(lambda: nodes.count(wire.Watch))
         monkeypatch.setattr(BackgroundRenewer, "release", noted_release)
         monkeypatch.setattr(
             KeyContender, "_confirm", lambda *given: (confirm if given[3] is None else late_confirm)(*given)
         )
         change(nodes, kv.Delete(b"api/h1"))
-        until(lambda: has(nodes, b"api/h1"))
+        wait_until(lambda: has(nodes, b"api/h1"))
     assert has(nodes, b"api/h1") is None
 
 
@@ -309,7 +310,7 @@ def test_threads_take_and_release_locks_while_they_are_renewed(
     with client.lock("a"), client.lock("b"):
         assert in_threads(*[work] * 4) == [None] * 4
         before = nodes.count(wire.KeepAlive)
-        until(lambda: nodes.count(wire.KeepAlive) > before + 1)
+        wait_until(lambda: nodes.count(wire.KeepAlive) > before + 1)
 
 
 def test_a_lock_that_one_thread_waits_for_is_in_use(nodes: FakeCluster, client: Client) -> None:
@@ -323,7 +324,7 @@ def test_a_lock_that_one_thread_waits_for_is_in_use(nodes: FakeCluster, client: 
     waiter = threading.Thread(target=wait)
     with client.lock(KEY):
         waiter.start()
-        until(lambda: nodes.count(wire.AwaitLock) > 1)
+        wait_until(lambda: nodes.count(wire.AwaitLock) > 1)
         with pytest.raises(RuntimeError, match="in use"):
             lock.__enter__()
     waiter.join()
@@ -380,9 +381,9 @@ def test_the_key_of_a_lost_lock_is_released_too(nodes: FakeCluster, client: Clie
 def test_a_kept_key_that_outlives_an_outage_goes_on_without_a_gap(nodes: FakeCluster, client: Client) -> None:
     with client.keep("api/h1", "127.0.0.1:80", ttl=0.6) as kept:
         nodes.leader = 0
-        until(lambda: kept.failure is not None)
+        wait_until(lambda: kept.failure is not None)
         nodes.leader = 1
-        until(lambda: kept.failure is None)
+        wait_until(lambda: kept.failure is None)
         assert len(client.history("api/h1").changes) == 1
     assert has(nodes, b"api/h1") is None
 
@@ -392,7 +393,7 @@ def test_a_kept_key_that_another_client_has_replaced_is_left_to_it(nodes: FakeCl
         with nodes.machine.lock:
             change(nodes, kv.Delete(b"api/h1"))
             change(nodes, kv.PutExpiring(b"api/h1", b"new", 30_000))
-        until(lambda: isinstance(old.failure, LockTaken))
+        wait_until(lambda: isinstance(old.failure, LockTaken))
     assert has(nodes, b"api/h1") == b"new"
 
 
@@ -402,7 +403,7 @@ def test_a_closed_client_takes_no_lock_and_renews_again_when_it_is_opened(nodes:
     with pytest.raises(ClientClosed), client.lock("b"):
         pass
     with client, client.keep("b", "", ttl=0.6):
-        until(lambda: nodes.count(wire.KeepAlive))
+        wait_until(lambda: nodes.count(wire.KeepAlive))
 
 
 def test_closing_the_client_cancels_the_block_in_time(nodes: FakeCluster) -> None:
@@ -465,5 +466,5 @@ def test_a_mirror_does_not_show_half_a_transaction(
 
         monkeypatch.setattr(cache, "_apply", apply_slowly)
         client.txn(then=[Put("a", "1"), Put("b", "2")])
-        until(lambda: len(seen) == len(looks))
+        wait_until(lambda: len(seen) == len(looks))
     assert seen == [True] * len(looks)

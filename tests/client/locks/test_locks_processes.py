@@ -6,7 +6,7 @@ import itertools
 import random
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -21,10 +21,10 @@ from raftnode.client import (
     OutcomeUnknown,
     Refused,
 )
-from raftnode.client.deadline import Deadline
 from raftnode.testing.cluster import RaftCluster, running_cluster
 from tests.support.processes import READY_SECONDS
 from tests.support.scale import FAULT_ROUNDS
+from tests.support.waiting import wait_until
 
 TTL = 3.0
 """The shortest that these nodes accept."""
@@ -36,12 +36,6 @@ ACCOUNTS = ("bank/a", "bank/b", "bank/c")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RaftCluster]:
     with running_cluster(tmp_path_factory.mktemp("cluster")) as found:
         yield found
-
-
-def until(condition: Callable[[], object]) -> None:
-    deadline = Deadline(READY_SECONDS)
-    while not condition():
-        assert deadline.pause(0.01)
 
 
 class Service:
@@ -108,7 +102,7 @@ class Service:
     def wait_for_holders(self) -> None:
         """Wait until the lock has had two more holders."""
         before = len(self.moments)
-        until(lambda: len({token for _, token in self.moments[before:]}) > 2)
+        wait_until(lambda: len({token for _, token in self.moments[before:]}) > 2)
 
 
 def test_holders_never_overlap_while_nodes_fail(cluster: RaftCluster) -> None:
@@ -127,8 +121,8 @@ def test_holders_never_overlap_while_nodes_fail(cluster: RaftCluster) -> None:
                     with fault():
                         service.wait_for_holders()
                 with cluster.cut("n1"), cluster.freeze("n2"):
-                    until(lambda: kept.failure is not None)
-                until(lambda: kept.failure is None and service.client.get("api/h1"))
+                    wait_until(lambda: kept.failure is not None)
+                wait_until(lambda: kept.failure is None and service.client.get("api/h1"))
             service.wait_for_holders()
         finally:
             cluster.heal()

@@ -14,8 +14,9 @@ from raftnode.client.locks.key_contender import KeyContender
 from raftnode.client.locks.lease import now
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.client.helpers import KEY, asynchronously, change, has, until
+from tests.client.helpers import KEY, asynchronously, change, has
 from tests.support.fake_node import FakeCluster
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -47,7 +48,7 @@ def test_a_holder_learns_what_was_done_to_its_key(
         with pytest.raises(LockLost, match=f"{reason}$"), client.lock(KEY) as lock:  # noqa: PT012
             time = lock._holding().lease
             change(nodes, command)
-            until(lambda: time.is_deleted or time.until < now() + 6)
+            wait_until(lambda: time.is_deleted or time.until < now() + 6)
             time.give_up()
         assert has(nodes, KEY) is None
 
@@ -56,7 +57,7 @@ def test_another_value_does_not_cost_the_lock(nodes: FakeCluster, client: Client
     """The key keeps its token and its TTL."""
     with client.lock(KEY) as lock:
         change(nodes, kv.Put(KEY, b"another"))
-        until(lambda: nodes.count(wire.KeepAlive))
+        wait_until(lambda: nodes.count(wire.KeepAlive))
         lock.check()
 
 
@@ -98,7 +99,7 @@ def test_on_lost_is_called_once_and_in_time(
         client.close()
     else:
         nodes.expire(KEY)
-    until(lambda: calls)
+    wait_until(lambda: calls)
     assert now() < time.until
     with pytest.raises(LockLost):
         lock.check()
@@ -115,13 +116,13 @@ def test_on_lost_does_not_affect_other_locks(
 
     def on_lost(_: LockLost) -> None:
         before = nodes.count(wire.KeepAlive)
-        until(lambda: nodes.count(wire.KeepAlive) > before + 1)
+        wait_until(lambda: nodes.count(wire.KeepAlive) > before + 1)
         raise ZeroDivisionError
 
     with client.lock("a"), client.lock("b"):
         assert client.lock(KEY, on_lost=on_lost).acquire()
         nodes.expire(KEY)
-        until(lambda: "ZeroDivisionError" in caplog.text)
+        wait_until(lambda: "ZeroDivisionError" in caplog.text)
 
 
 def test_a_loss_cancels_no_task_without_a_block(nodes: FakeCluster) -> None:
@@ -160,14 +161,14 @@ def test_a_kept_key_has_a_failure_once_its_time_is_over(client: Client) -> None:
     """No renewal reports it, because the client is closed."""
     with client.keep(KEY, "h1", ttl=0.1) as kept:
         client.close()
-        until(lambda: kept.failure is not None)
+        wait_until(lambda: kept.failure is not None)
 
 
 def test_a_kept_key_gets_its_ttl_back(nodes: FakeCluster, client: Client) -> None:
     """Otherwise it would stay forever if its process died."""
     with client.keep(KEY, "h1") as kept:
         change(nodes, kv.PutExpiring(KEY, b"old", 0))
-        until(lambda: nodes.ttl_ms(KEY) == 30_000 and kept.failure is None)
+        wait_until(lambda: nodes.ttl_ms(KEY) == 30_000 and kept.failure is None)
         assert has(nodes, KEY) == b"h1"
 
 
@@ -185,5 +186,5 @@ def test_a_kept_key_is_renewed_although_its_new_creation_was_not_answered(
     with Client(nodes.endpoints) as client, client.keep(KEY, "h1") as kept:
         monkeypatch.setattr(KeyContender, "attempt", without_answer)
         nodes.expire(KEY)
-        until(lambda: has(nodes, KEY) and kept.failure is None)
+        wait_until(lambda: has(nodes, KEY) and kept.failure is None)
     assert has(nodes, KEY) is None

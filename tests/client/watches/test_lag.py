@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 import time
-from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
@@ -14,6 +14,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.client.helpers import put
+from tests.support import waiting
 from tests.support.fake_node import FakeCluster, Later, Reply
 
 CHECK_S = 0.02
@@ -50,10 +51,7 @@ def freeze(nodes: FakeCluster, **fields: Any) -> None:
     nodes.interfere = interfere
 
 
-def until(condition: Callable[[], object]) -> None:
-    deadline = Deadline(8.0)
-    while not condition():
-        assert deadline.pause(0.002), "the condition never held"
+wait_until = partial(waiting.wait_until, seconds=8)
 
 
 def watches_at(nodes: FakeCluster, node: int) -> int:
@@ -82,11 +80,11 @@ def test_all_watches_follow_a_local_read_that_leaves_their_node(
         client.get("k", consistency="local")
         freeze(nodes)
         mirrors = [client.mirror("", silence=60, on_change=lambda change: None) for _ in range(3)]
-        until(lambda: watches_at(nodes, 1) > 5)
+        wait_until(lambda: watches_at(nodes, 1) > 5)
         freeze(nodes, storage_state="full")
         client.get("k", consistency="local")
         put(nodes, b"k", b"1")
-        until(lambda: all("k" in mirror for mirror in mirrors))
+        wait_until(lambda: all("k" in mirror for mirror in mirrors))
 
 
 def test_one_check_moves_all_watches_of_a_client(nodes: FakeCluster) -> None:
@@ -120,7 +118,7 @@ def test_a_watch_stays_at_a_node_that_keeps_up_with_a_busy_cluster(nodes: FakeCl
         client.get("k", consistency="local")
         nodes.interfere = interfere
         with client.mirror() as copy:
-            until(lambda: watches_at(nodes, 1) > 8)
+            wait_until(lambda: watches_at(nodes, 1) > 8)
             assert copy.failure is None
     assert watches_at(nodes, 2) == watches_at(nodes, 3) == 0
 
@@ -138,7 +136,7 @@ def test_a_stale_node_is_reported_if_there_is_no_better_one(
             nodes.stop(2)
             nodes.leader = 2
             freeze(nodes, storage_state="full")
-            until(lambda: "full disk" in str(copy.failure))
+            wait_until(lambda: "full disk" in str(copy.failure))
             watch = client.watch(after=0)
             with pytest.raises(NotDone):
                 next(watch)
@@ -146,7 +144,7 @@ def test_a_stale_node_is_reported_if_there_is_no_better_one(
             nodes.interfere = lambda _node, _request: None
             # Scripted nodes send no reports, so only the leader can prove that n1 has recovered.
             nodes.restart(2)
-            until(lambda: copy.failure is None)
+            wait_until(lambda: copy.failure is None)
             put(nodes, b"k", b"1")
             assert watch.next(timeout=5.0) == Change(1, b"k", b"1")
     assert sum("may be stale" in message for message in caplog.messages) == 1
@@ -155,9 +153,9 @@ def test_a_stale_node_is_reported_if_there_is_no_better_one(
 def test_a_watch_waits_while_there_is_no_leader_and_says_so(nodes: FakeCluster, client: Client) -> None:
     nodes.leader = 0
     watch = client.watch(after=0)
-    until(lambda: watch.next(timeout=0.1) or "leader" in str(watch.failure))
+    wait_until(lambda: watch.next(timeout=0.1) or "leader" in str(watch.failure))
     nodes.leader = 1
-    until(lambda: watch.next(timeout=0.1) or watch.failure is None)
+    wait_until(lambda: watch.next(timeout=0.1) or watch.failure is None)
 
 
 def lose_changes(nodes: FakeCluster, *losers: int) -> None:

@@ -13,10 +13,11 @@ import pytest
 from raftnode.client import Change, Client, Mirror, NotAllowed, NotDone, Put, WrongCluster
 from raftnode.client.watches import cache
 from raftnode.wire import client as wire
-from tests.client.helpers import put, until
+from tests.client.helpers import put
 from tests.support.fake_node import FakeCluster, Reply
 from tests.support.programs import in_threads
 from tests.support.shared_machine import SharedMachine
+from tests.support.waiting import wait_until
 
 UP, LEADERLESS, DENYING = range(3)
 OLD = {b"a": b"old", b"b": b"old"}
@@ -54,7 +55,7 @@ class Service:
     def reported(self) -> list[tuple[bytes, bytes | None]]:
         """Return all that the callback gets for the writes so far."""
         self.client.put("last", "")
-        until(lambda: (b"last", b"") in self.seen)
+        wait_until(lambda: (b"last", b"") in self.seen)
         return self.seen[:-1]
 
 
@@ -125,7 +126,7 @@ def test_the_inherited_copy_serves_until_an_outage_ends(service: Service, use: s
             assert isinstance(service.mirror.failure, NotDone)
         assert service.client.counters["calls"] < calls + 100
         service.state.value = UP
-        until(lambda: service.mirror.failure is None)
+        wait_until(lambda: service.mirror.failure is None)
         assert service.mirror == NEW
         assert service.reported() == list(NEW.items())
 
@@ -177,7 +178,7 @@ def test_a_grandchild_continues_from_the_latest_copy(service: Service, child: st
     def check() -> None:
         service.client.put("a", "new")
         if child != "unused":
-            until(lambda: service.mirror and service.seen and not service.mirror._cache()._unreported)
+            wait_until(lambda: service.mirror and service.seen and not service.mirror._cache()._unreported)
         if child == "closed":
             service.mirror.close()
         in_child(check_grandchild)
@@ -198,7 +199,7 @@ def test_a_callback_that_forks_does_not_get_its_change_again(service: Service) -
 
     service.before_change = fork
     service.write_new()
-    until(lambda: service.seen)
+    wait_until(lambda: service.seen)
     assert service.seen[0] == (b"a", b"new"), "the check failed in the child"
 
 
@@ -206,7 +207,7 @@ def test_a_child_that_returns_from_the_callback_leaves_the_copy_of_its_parent(se
     statuses: list[int] = []
 
     def exit_after(thread: threading.Thread) -> None:
-        until(lambda: thread.ident not in sys._current_frames())
+        wait_until(lambda: thread.ident not in sys._current_frames())
         os._exit(0)
 
     def fork(_: Change) -> None:
@@ -219,7 +220,7 @@ def test_a_child_that_returns_from_the_callback_leaves_the_copy_of_its_parent(se
 
     service.before_change = fork
     service.write_new()
-    until(lambda: statuses)
+    wait_until(lambda: statuses)
     assert statuses == [0]
 
 
@@ -235,12 +236,12 @@ def test_a_denied_copy_is_not_served_in_an_outage(service: Service, denied: str)
         check_raises(NotAllowed, service.mirror)
         service.write_new()
         service.state.value = UP
-        until(lambda: service.mirror.failure is None)
+        wait_until(lambda: service.mirror.failure is None)
         assert service.reported() == list(NEW.items())
 
     if denied == "parent":
         service.state.value = DENYING
-        until(lambda: isinstance(service.mirror.failure, NotAllowed))
+        wait_until(lambda: isinstance(service.mirror.failure, NotAllowed))
     in_child(check)
 
 
@@ -249,13 +250,13 @@ def test_an_outage_does_not_end_a_denial(nodes: FakeCluster) -> None:
     with Client(nodes.endpoints, timeout=0.2) as client:
         service = Service(nodes, client, 0.2)
         service.state.value = DENYING
-        until(lambda: isinstance(service.mirror.failure, NotAllowed))
+        wait_until(lambda: isinstance(service.mirror.failure, NotAllowed))
         for node in nodes.nodes:
             nodes.stop(node)
         reader = service.mirror._cache()._changes
-        until(lambda: reader.failure)
+        wait_until(lambda: reader.failure)
         first = reader.failure
-        until(lambda: reader.failure is not first)
+        wait_until(lambda: reader.failure is not first)
         check_raises(NotAllowed, service.mirror)
         in_child(lambda: check_raises(NotAllowed, service.mirror))
 

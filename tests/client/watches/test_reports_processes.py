@@ -3,8 +3,8 @@
 import pytest
 
 from raftnode.testing.cluster import running_cluster
-from tests.client.helpers import until
 from tests.support.service import KINDS, service, traffic
+from tests.support.waiting import wait_until
 
 
 def is_quiet():
@@ -19,8 +19,8 @@ def test_a_quiet_service_follows_the_store_through_a_fault_of_its_node(tmp_path,
     with running_cluster(tmp_path) as cluster:
         name = cluster.wait_leader() if role == "leader" else cluster.followers()[0]
         with service(kind, cluster.endpoints[cluster.names.index(name)], timeout=30) as (flags, _):
-            until(is_quiet)
+            wait_until(is_quiet)
             with getattr(cluster, fault)(name):
                 cluster.client().put("flags/a", "on")
-                until(lambda: flags.get("flags/a") == b"on" and flags.failure is None)
-                until(is_quiet)
+                wait_until(lambda: flags.get("flags/a") == b"on" and flags.failure is None)
+                wait_until(is_quiet)

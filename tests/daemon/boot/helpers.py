@@ -13,6 +13,7 @@ from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberOperation
 from tests.support.processes import READY_SECONDS, free_ports, python_module
+from tests.support.waiting import wait_until
 
 
 def at(number):
@@ -27,14 +28,6 @@ def file_of(*numbers, name="prod", given_id="", observers=()):
 def raftnode_line(*arguments):
     """Return a command line of raftnode. In a run of mutants, its process gets the mutant (support/patching.py)."""
     return python_module("raftnode", *arguments)
-
-
-def until(condition):
-    """Return the first true result."""
-    deadline = Deadline(READY_SECONDS)
-    while not (result := condition()):
-        assert deadline.pause(), "the condition has not become true"
-    return result
 
 
 class Site:
@@ -83,7 +76,7 @@ class Site:
     def form(self):
         for name in self.addresses:
             self.start(name)
-        until(lambda: all(map(self.status, self.addresses)))
+        wait_until(lambda: all(map(self.status, self.addresses)))
         with self.client() as client:
             client.put("greeting", "hello")
 

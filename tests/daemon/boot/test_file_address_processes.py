@@ -2,8 +2,8 @@
 
 import socket
 
-from tests.daemon.boot.helpers import until
 from tests.support.processes import free_ports
+from tests.support.waiting import wait_until
 
 
 def test_a_corrected_address_is_logged_while_the_node_runs_after_a_restart_and_if_it_cannot_listen(site):
@@ -12,7 +12,7 @@ def test_a_corrected_address_is_logged_while_the_node_runs_after_a_restart_and_i
     site.addresses["n1"] = new
     site.write_file()
     for _ in range(2):
-        until(lambda: "the members reach this node" in site.log("n1"))
+        wait_until(lambda: "the members reach this node" in site.log("n1"))
         assert f"address={old} file_address={new}" in site.log("n1")
         assert "member update" not in site.log("n1")
         site.stop("n1")

@@ -5,8 +5,9 @@ import shutil
 import subprocess
 
 from raftctl.main import run as raftctl
-from tests.daemon.boot.helpers import http_status, until
+from tests.daemon.boot.helpers import http_status
 from tests.support.processes import READY_SECONDS, free_ports, python_module
+from tests.support.waiting import wait_until
 
 
 def ask(site, *words):
@@ -30,26 +31,26 @@ def test_a_node_without_its_vote_is_not_ready_and_asks_only_while_its_file_gives
     config.write_text(f'[http]\nlisten = "127.0.0.1:{port}"\n[limits]\nquota_bytes = "2MiB"\n')
     line = ("n3", "--rejoin", "--config", config, "--data-dir", tmp_path / "n3")
     site.start(*line)
-    until(lambda: join_state(site, "n3") == "refused")
+    wait_until(lambda: join_state(site, "n3") == "refused")
     assert (http_status(port, "/readyz"), ask(site, "cluster", "health")) == (503, 3)
     assert raftctl(["doctor", "--data-dir", str(tmp_path / "n3")]) == 3
     assert "its quota is" in capsys.readouterr().out
-    until(lambda: "its quota is" in site.log("n3"))
+    wait_until(lambda: "its quota is" in site.log("n3"))
 
     site.write_file(["n1", "n2"])
-    until(lambda: join_state(site, "n3") == "unlisted")
+    wait_until(lambda: join_state(site, "n3") == "unlisted")
     site.file.write_text("[cluster")
     site.stop("n3")
     config.write_text(f'[http]\nlisten = "127.0.0.1:{port}"\n')
     site.start(*line)
-    until(lambda: join_state(site, "n3") == "unlisted")
+    wait_until(lambda: join_state(site, "n3") == "unlisted")
     assert str(site.file) in site.status("n3").joining.reason
 
     site.write_file(learner="n3")
-    until(lambda: http_status(port, "/readyz") == 200)
+    wait_until(lambda: http_status(port, "/readyz") == 200)
     assert site.kinds()["n3"] == "learner"
     site.write_file()
-    until(lambda: site.kinds()["n3"] == "voter" and http_status(port, "/readyz") == 200)
+    wait_until(lambda: site.kinds()["n3"] == "voter" and http_status(port, "/readyz") == 200)
     assert ask(site, "wait", "--health", "healthy", "--timeout", str(READY_SECONDS)) == 0
 
 
@@ -59,7 +60,7 @@ def test_member_replace_gives_the_vote_of_a_dead_machine_to_a_node_of_the_boot_l
     site.addresses["n4"] = f"127.0.0.1:{free_ports(1)[0]}"
     words = ["member", "replace", "n3", "n4", "--address", site.addresses["n4"], "--yes", "-e", site.addresses["n1"]]
     site.processes["command"] = subprocess.Popen(python_module("raftctl", *words, "--timeout", str(READY_SECONDS)))
-    until(lambda: "n4" in site.kinds())
+    wait_until(lambda: "n4" in site.kinds())
     site.write_file(["n1", "n2", "n4"])
     site.start("n4")
     assert (site.end("command"), site.kinds()) == (0, dict.fromkeys(["n1", "n2", "n4"], "voter"))

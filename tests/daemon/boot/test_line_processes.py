@@ -21,9 +21,10 @@ from raftnode.daemon.boot.decision import Survey, decide
 from raftnode.daemon.boot.witness import Witness
 from raftnode.storage.data_dir import DataDir, format_data_dir, read_identity
 from raftnode.wire.client import MemberAction
-from tests.daemon.boot.helpers import http_status, raftnode_line, until
+from tests.daemon.boot.helpers import http_status, raftnode_line
 from tests.support.certificates import authority
 from tests.support.processes import READY_SECONDS, free_ports
+from tests.support.waiting import wait_until
 
 
 def test_a_waiting_node_answers_with_tls_over_http_and_to_systemd_and_writes_nothing(site, tmp_path, monkeypatch):
@@ -37,12 +38,12 @@ def test_a_waiting_node_answers_with_tls_over_http_and_to_systemd_and_writes_not
         monkeypatch.setenv("NOTIFY_SOCKET", "@" + systemd.getsockname()[1:].decode())
         site.start("n1", "--credentials", own, "--config", tmp_path / "node.toml")
         assert systemd.recv(4096).startswith(b"READY=1\nWATCHDOG=1\nSTATUS=waiting")
-    (said,) = until(lambda: [said for said in site.ask("n1", trust).waiting.values() if said.reason])
+    (said,) = wait_until(lambda: [said for said in site.ask("n1", trust).waiting.values() if said.reason])
     assert all(site.addresses[name] in said.reason for name in ("n2", "n3"))
     plain = site.ask("n1")
     assert (plain.waiting, plain.denial.code) == ({}, "tls_required")
     assert [http_status(port, path) for path in ("/livez", "/readyz", "/leader")] == [200, 503, 503]
-    until(lambda: site.objections("n1", trust) == [""])
+    wait_until(lambda: site.objections("n1", trust) == [""])
     assert site.stop("n1") == 0
     reasons = re.findall(r"event=node.waiting (.*)", site.log("n1"))
     assert (reasons != [], any(one == other for one, other in pairwise(reasons))) == (True, False)
@@ -53,11 +54,11 @@ def test_a_waiting_node_reads_its_file_again_and_survives_an_invalid_one(site):
     site.write_file(id="exists")
     for name in site.addresses:
         site.start(name)
-    until(lambda: all("raftnode format" in site.log(name) for name in site.addresses))
+    wait_until(lambda: all("raftnode format" in site.log(name) for name in site.addresses))
     site.file.write_text("[cluster")
-    until(lambda: site.objections("n2") == ["cannot use its files"])
+    wait_until(lambda: site.objections("n2") == ["cannot use its files"])
     site.write_file()
-    until(lambda: all(map(site.status, site.addresses)))
+    wait_until(lambda: all(map(site.status, site.addresses)))
     with site.client() as client:
         client.put("greeting", "hello")
     assert set(site.kinds().values()) == {"voter"}
@@ -75,7 +76,7 @@ def test_a_new_cluster_takes_no_write_until_each_voter_has_joined_or_left_the_fi
     (tmp_path / "n1" / "node.toml").write_text(f'[http]\nlisten = "127.0.0.1:{port}"\n')
     site.start("n1")
     site.start("n2")
-    until(lambda: (status := site.status("n1")) and status.awaited_voters == ("n3",))
+    wait_until(lambda: (status := site.status("n1")) and status.awaited_voters == ("n3",))
     with site.client(timeout=1) as client, pytest.raises(NotDone):
         client.put("greeting", "hello")
     assert http_status(port, "/readyz") == 503
@@ -87,7 +88,7 @@ def test_a_new_cluster_takes_no_write_until_each_voter_has_joined_or_left_the_fi
         for name in ("n1", "n2"):
             site.stop(name)
             site.start(name)
-        until(lambda: site.status("n1"))
+        wait_until(lambda: site.status("n1"))
         client.put("greeting", "again")
 
 
@@ -106,7 +107,7 @@ def test_only_the_names_and_the_id_in_the_file_stop_a_node_with_data(site, tmp_p
     for text, is_unusable in ((without_it, False), (without_it + "\n[typo]\n", True), ("[cluster", True)):
         site.file.write_text(text)
         site.start("n1", "--data-dir", tmp_path / "n1")
-        until(lambda: site.status("n1"))
+        wait_until(lambda: site.status("n1"))
         assert (site.stop("n1"), "cluster.file_unusable" in site.log("n1")) == (0, is_unusable)
 
 
@@ -132,31 +133,31 @@ def test_a_waiting_node_keeps_tls_when_its_credentials_vanish(site, tmp_path):
     own = authority().issue(tmp_path / "tls", "raft://prod/node/n1")
     trust = load_tls_config(authority().issue(tmp_path / "admin", "raft://prod/client/admin?role=admin"))
     site.start("n1", "--credentials", own)
-    until(lambda: site.objections("n1", trust))
+    wait_until(lambda: site.objections("n1", trust))
     own.rename(tmp_path / "unmounted")
-    until(lambda: site.objections("n1") or site.objections("n1", trust) == ["cannot use its files"])
+    wait_until(lambda: site.objections("n1") or site.objections("n1", trust) == ["cannot use its files"])
     assert site.objections("n1") == []
     (tmp_path / "unmounted").rename(own)
-    until(lambda: site.objections("n1", trust) == [""])
+    wait_until(lambda: site.objections("n1", trust) == [""])
 
 
 def test_a_start_without_the_credentials_of_the_last_one_keeps_tls(site, tmp_path):
     """doctor advises such a start, and the node's address is a loopback address."""
     for name in site.addresses:
         site.start(name, "--credentials", authority().issue(tmp_path / f"tls-{name}", f"raft://prod/node/{name}"))
-    until(lambda: tls_dir_of(tmp_path / "n1") == tmp_path / "tls-n1")
+    wait_until(lambda: tls_dir_of(tmp_path / "n1") == tmp_path / "tls-n1")
     site.stop("n1")
     site.processes["n1"] = subprocess.Popen(raftnode_line("run", "--data-dir", str(tmp_path / "n1")))
-    until(lambda: site.ask("n1").denial or site.status("n1"))
+    wait_until(lambda: site.ask("n1").denial or site.status("n1"))
     assert site.ask("n1").denial.code == "tls_required"
 
 
 def test_doctor_and_reload_find_a_waiting_node_by_its_directory(site, tmp_path, capsys):
     (tmp_path / "n1").mkdir()
     site.start("n1")
-    until(lambda: "node.waiting" in site.log("n1"))
+    wait_until(lambda: "node.waiting" in site.log("n1"))
     reload = raftnode_line("config", "reload", "--data-dir", str(tmp_path / "n1"))
-    until(lambda: subprocess.run(reload).returncode == 0)
+    wait_until(lambda: subprocess.run(reload).returncode == 0)
     assert raftctl(["doctor", "--data-dir", str(tmp_path / "n1"), "-o", "json"]) == 3
     (finding,) = json.loads(capsys.readouterr().out)["findings"]
     assert (finding["code"], site.addresses["n2"] in finding["text"]) == ("node.waiting", True)
@@ -168,9 +169,9 @@ def test_a_member_runs_when_its_volume_is_mounted_late(site, tmp_path):
     site.stop("n3")
     (tmp_path / "n3").rename(tmp_path / "volume")
     site.start("n3")
-    until(lambda: "mount its volume" in site.log("n3"))
+    wait_until(lambda: "mount its volume" in site.log("n3"))
     (tmp_path / "volume").rename(tmp_path / "n3")
-    assert until(lambda: site.status("n3")).node_id == before
+    assert wait_until(lambda: site.status("n3")).node_id == before
 
 
 def test_a_node_remembers_a_member_that_has_only_dialed_it(site, tmp_path):
@@ -181,9 +182,9 @@ def test_a_node_remembers_a_member_that_has_only_dialed_it(site, tmp_path):
     (tmp_path / "n3").rename(tmp_path / "volume")
     site.write_file(["n2", "n3"])
     site.start("n3")
-    until(lambda: "is being dialed" in "".join(site.objections("n3")))
+    wait_until(lambda: "is being dialed" in "".join(site.objections("n3")))
     site.stop("n1")
-    until(lambda: "until it is restarted" in "".join(site.objections("n3")))
+    wait_until(lambda: "until it is restarted" in "".join(site.objections("n3")))
 
 
 def test_a_demoted_member_stays_a_learner_even_if_it_has_not_recorded_its_vote(site, tmp_path):
@@ -194,7 +195,7 @@ def test_a_demoted_member_stays_a_learner_even_if_it_has_not_recorded_its_vote(s
     data_dir.close()
     site.change(MemberAction.DEMOTE, "n3")
     site.start("n3")
-    until(lambda: not read_identity(tmp_path / "n3").wants_vote)
+    wait_until(lambda: not read_identity(tmp_path / "n3").wants_vote)
     assert site.kinds()["n3"] == "learner"
 
 
@@ -208,4 +209,4 @@ def test_a_removed_member_exits_and_keeps_its_data_also_with_rejoin(site, tmp_pa
     assert (read_identity(tmp_path / "n3").instance_id, sorted(site.kinds())) == (identity.instance_id, ["n1", "n2"])
     shutil.rmtree(tmp_path / "n3")
     site.start("n3")
-    until(lambda: site.kinds().get("n3") == "voter")
+    wait_until(lambda: site.kinds().get("n3") == "voter")

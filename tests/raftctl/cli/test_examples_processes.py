@@ -142,7 +142,6 @@ class Shell:
         endpoints = ",".join(f"127.0.0.1:{self.base + i}" for i in range(3))
         self.environment = os.environ | {
             "PATH": f"{path / 'bin'}:{os.environ['PATH']}",
-            "PYTHONPATH": str(Path(__file__).parents[3]),
             "RAFTCTL_ENDPOINTS": endpoints,
             "RAFTCTL_CONFIG": str(path / "contexts.toml"),
         }
@@ -207,11 +206,11 @@ class Shell:
         """Have a new node join as a learner, and start it."""
         (port,) = free_ports(1)
         self.new = f"127.0.0.1:{port}"
-        raftnode = shlex.join(python_module("raftnode.main"))
+        raftnode = shlex.join(python_module("raftnode"))
         self.run(
             f"{raftnode} join --cluster $RAFTCTL_ENDPOINTS --name {name} --address {self.new} --data-dir {directory}"
         )
-        words = python_module("raftnode.main", "run", "--data-dir", str(self.path / directory))
+        words = python_module("raftnode", "run", "--data-dir", str(self.path / directory))
         with (self.path / f"{directory}.log").open("ab") as log:
             self.nodes.append(subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
 

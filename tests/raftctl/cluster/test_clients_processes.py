@@ -23,10 +23,11 @@ from raftnode.wire.hello import PROTOCOL_VERSION, Hello
 from raftnode.wire.identity import CLIENT, Identity
 from raftnode.wire.traffic import decode_page
 from raftnode.wire.usage import MeasureKeys
-from tests.gateway.processes import running_gateway, wait_until
+from tests.gateway.processes import running_gateway
 from tests.support.certificates import authority
 from tests.support.processes import ProcessCluster
 from tests.support.terminal import Terminal
+from tests.support.waiting import wait_until
 
 BILLING = Identity("demo", CLIENT, "billing", ("writer",))
 

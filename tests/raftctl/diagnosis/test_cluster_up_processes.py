@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from raftctl.launcher.processes import lock_held, locked_by, send_signal
-from tests.gateway.processes import wait_until
 from tests.raftctl.conftest import Cli
 from tests.support.processes import neighboring_ports
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

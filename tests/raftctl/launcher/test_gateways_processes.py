@@ -16,10 +16,10 @@ import pytest
 from raftctl.launcher.processes import lock_held, send_signal
 from raftnode.client import Client
 from raftnode.wire.gateway import GATEWAY, member_key
-from tests.gateway.processes import wait_until
 from tests.raftctl.conftest import Cli
 from tests.support.printed_commands import commands_in
 from tests.support.processes import free_ports
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

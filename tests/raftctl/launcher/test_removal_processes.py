@@ -13,9 +13,9 @@ import pytest
 from raftctl.launcher.processes import send_signal
 from raftctl.local.contexts import config_path, load_contexts
 from raftnode.storage.data_dir import read_identity
-from tests.gateway.processes import wait_until
 from tests.raftctl.launcher.real_demo import FILE, KILLED_AT_A_RENAME, Demo, kill, running, writer
 from tests.support.processes import python_module
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

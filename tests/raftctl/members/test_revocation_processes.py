@@ -15,8 +15,8 @@ from raftctl.launcher.processes import raftnode_command, send_signal
 from raftnode.config.access_file import render_revoked
 from raftnode.config.cluster_file import move_away
 from raftnode.wire.tls import Credentials
-from tests.gateway.processes import wait_until
 from tests.raftctl.launcher.real_demo import FILE, Demo, kill, running
+from tests.support.waiting import wait_until
 
 N3 = "demo/data/n3"
 

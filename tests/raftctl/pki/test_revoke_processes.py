@@ -14,11 +14,11 @@ from raftnode.config.access_file import render_revocations
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.revocations import REVOCATIONS_MAX, by_serial
 from raftnode.wire.tls import Credentials
-from tests.gateway.processes import wait_until
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.pki.clusters import admits, follow, running
 from tests.support.printed_commands import commands_in
 from tests.support.processes import neighboring_ports
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(autouse=True)

@@ -14,10 +14,10 @@ from raftnode.wire import kv
 from raftnode.wire.client import KeepAlive, Write
 from raftnode.wire.leases import FOREIGN, Grant, Revoke
 from raftnode.wire.txn import Aborted, Assign, Cause, Txn
-from tests.client.helpers import until
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import export_of
 from tests.support.processes import free_ports
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ def test_a_tenant_can_use_only_its_own_leases(endpoint: str) -> None:
                         b.call(Write(0, 0, 0, 0, kv.encode(command)))
                 with pytest.raises(NotAllowed):
                     b.call(KeepAlive(0, [], [(lease.id, owner)]))
-            until(lambda: lease._holding().lease.until > granted_until)
+            wait_until(lambda: lease._holding().lease.until > granted_until)
             assert a.get("a/k")
         assert a.get("a/k") is None
 
