@@ -234,7 +234,8 @@ def test_a_restore_says_what_it_knows_of_data_with_the_new_id(machine: Machine) 
         ("~root/x", "/opt/raft", os.path.expanduser("~root/x")),
         ("~no.such-user/x", "/opt/raft", "/opt/raft/~no.such-user/x"),
         ("~$(echo)/x", "/opt/raft", "/opt/raft/~$(echo)/x"),
-        ("~+/x", "/opt/raft", "/opt/raft/~+/x"),
+        ("~0/x", "/opt/raft", "/opt/raft/~0/x"),
+        ("~1svc@corp/x", "/etc/raftnode", "/home/svc/x"),
     ],
 )
 def test_deploy_and_the_scripts_read_a_data_dir_alike(tmp_path, data_dir, prefix, planned):
@@ -242,6 +243,8 @@ def test_deploy_and_the_scripts_read_a_data_dir_alike(tmp_path, data_dir, prefix
     file = write_cluster_file(tmp_path / "cluster.toml", data_dir=data_dir)
     _, sent = step_files(file, file.read_bytes(), "n1")["node.txt"].decode().splitlines()
     script = 'set -eu; . "$0"; read_node "$1" n1 "$3" | sed -n 6p; planned_directory "$2" n1 "$3"'
-    environment = {"PATH": os.environ["PATH"], "HOME": "/home/of me", "python": sys.executable}
+    getent = f'[ "$3" = 1svc@corp ] && echo "$3:x:7:7::/home/svc:/bin/sh" || exec {shutil.which("getent")} "$@"'
+    write(tmp_path / "getent", f"#!/bin/sh\n{getent}\n").chmod(0o755)
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "HOME": "/home/of me", "python": sys.executable}
     words = ["bash", "-c", script, CLUSTERS / "common.bash", file, sent, prefix]
     assert subprocess.check_output(words, env=environment, text=True).splitlines() == [planned, planned]
