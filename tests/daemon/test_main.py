@@ -799,6 +799,21 @@ def test_a_command_line_that_makes_no_sense_is_three_lines(raftnode: Command, wo
     assert third.startswith("  see: raftnode")
 
 
+@pytest.mark.parametrize("words", ["-- config check", "config -- check", "-- config -- check"])
+def test_two_dashes_before_the_command_mean_nothing(raftnode: Command, words: str) -> None:
+    assert raftnode(*words.split(), "--config", os.devnull) == 0
+    assert raftnode("run", "--", "--dev") == 2
+
+
+def test_a_note_for_a_closed_standard_error_is_dropped(
+    raftnode: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr("raftnode.commands.start", lambda **options: 0)
+        patch.setattr("sys.stderr", None)
+        assert (raftnode("run", "--data-dir", "a", "--data-dir", tmp_path), raftnode.out) == (0, "")
+
+
 def test_help_may_be_asked_for_with_h(raftnode: Command) -> None:
     """As with raftctl."""
     assert raftnode("-h") == 0
