@@ -814,6 +814,19 @@ def test_a_note_for_a_closed_standard_error_is_dropped(
         assert (raftnode("run", "--data-dir", "a", "--data-dir", tmp_path), raftnode.out) == (0, "")
 
 
+@pytest.mark.parametrize(("group", "names"), [("", "format run join gateway config"), ("config", "check reload")])
+def test_help_lists_the_commands(raftnode: Command, group: str, names: str) -> None:
+    assert raftnode(*group.split(), "--help") == 0
+    assert re.findall(r"^  (\w+) ", raftnode.out.partition("Commands:")[2], re.MULTILINE) == names.split()
+
+
+def test_a_node_runs_without_a_standard_output(raftnode: Command, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr("raftnode.commands.start", lambda **options: 0)
+        patch.setattr("sys.stdout", None)
+        assert (raftnode("run", "--dev"), raftnode("run", "--help")) == (0, 1)
+
+
 def test_help_may_be_asked_for_with_h(raftnode: Command) -> None:
     """As with raftctl."""
     assert raftnode("-h") == 0
