@@ -1,10 +1,10 @@
 """Finds the node that is installed on this machine, for commands that name no cluster."""
 
-import glob
 import os
 import re
 from collections.abc import Iterator
 from typing import Final
+lazy import glob
 
 from raftnode.config import data_files
 

@@ -2,10 +2,10 @@
 
 import re
 import sys
-from base64 import b64encode
 from collections.abc import Callable
 from datetime import datetime
 from typing import Final
+lazy from base64 import b64encode
 
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import escape_character, escape_parts
