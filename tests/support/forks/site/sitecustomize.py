@@ -67,7 +67,13 @@ def _program(tests: int) -> str:
     is_watched = os.getppid() == tests and not (program == "raftnode" and os.getsid(0) == os.getpid())
     # These depend on their process group, and on their terminal.
     runs_jobs = not {"lock", "elect", "watch"}.isdisjoint(words) or any(map(os.isatty, range(3)))
-    return program if program in SERVERS and not is_watched and not runs_jobs else ""
+    return program if program in SERVERS and not is_watched and not runs_jobs and not _holds_lock() else ""
+
+
+def _holds_lock() -> bool:
+    """A gateway of `cluster up` has its lock before it starts. Its signals go to the holder, and SIGSTOP ends there."""
+    with open("/proc/locks", encoding="ascii") as locks:
+        return f" {os.getpid()} " in locks.read()
 
 
 def _stand_in(directory: str, program: str) -> None:
