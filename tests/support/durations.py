@@ -32,7 +32,8 @@ def seconds_by_file(reports: Iterable[pytest.TestReport]) -> Counter[str]:
 def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
     """A busy machine makes the list longer. .ci/run reads the file that RAFT_TEST_DURATIONS names."""
     reports = [each for kind in terminalreporter.stats.values() for each in kind if isinstance(each, pytest.TestReport)]
-    if path := os.environ.get("RAFT_TEST_DURATIONS"):
+    # The workers of xdist get here too.
+    if (path := os.environ.get("RAFT_TEST_DURATIONS")) and not hasattr(config, "workerinput"):
         with open(path, "a") as file:
             file.writelines(f"{seconds:6.0f} s  {name}\n" for name, seconds in seconds_by_file(reports).items())
     if config.getoption("--list-unmarked") and (found := unmarked_long_tests(reports)):
