@@ -10,7 +10,7 @@ from raftctl.output.output import note
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote
 from raftnode.command_line.command import Arg, Opt, RawValue
-from raftnode.command_line.parser import parse, sort_words
+from raftnode.command_line.parser import parse, sort_words, split_leading
 
 
 def names_program(command: Command, arguments: Sequence[str]) -> bool:
@@ -94,24 +94,5 @@ def may_be_mistyped(command: Command, raw: Mapping[str, RawValue]) -> bool:
 
 
 def leading_options(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Split the common options before the command from the rest.
-
-    A `--` before the command or its verb has no meaning, and is left out. Wrappers write it, as in
-    `raftctl --context staging -- "$@"`. Only a `--` after the command's name ends the options.
-    """
-    flags = {n for p in COMMON_PARAMS if isinstance(p.declaration, Opt) for n in p.declaration.names}
-    leading: list[str] = []
-    rest = list(arguments)
-    while rest:
-        word = rest[0]
-        if word == "--":
-            del rest[0]
-        elif word.partition("=")[0] in flags or word[:2] in flags:
-            length = 2 if word in flags else 1
-            leading += rest[:length]
-            del rest[:length]
-        else:
-            break
-    while rest[1:2] == ["--"] and rest[0] in registry.GROUPS:
-        del rest[1]
-    return leading, rest
+    """Split the common options before the command from the rest."""
+    return split_leading(arguments, COMMON_PARAMS, registry.GROUPS)

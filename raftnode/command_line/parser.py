@@ -28,6 +28,32 @@ class Words(NamedTuple):
     """Options that take one value and were given several, each with a value that is ignored."""
 
 
+def split_leading(
+    arguments: Sequence[str], common: Sequence[Param], groups: Container[str]
+) -> tuple[list[str], list[str]]:
+    """Split the `common` options before the command from the rest.
+
+    A `--` before the command or its verb has no meaning, and is left out. Wrappers write it, as in
+    `raftctl --context staging -- "$@"`. Only a `--` after the command's name ends the options.
+    """
+    flags = {n for p in common if isinstance(p.declaration, Opt) for n in p.declaration.names}
+    leading: list[str] = []
+    rest = list(arguments)
+    while rest:
+        word = rest[0]
+        if word == "--":
+            del rest[0]
+        elif word.partition("=")[0] in flags or word[:2] in flags:
+            length = 2 if word in flags else 1
+            leading += rest[:length]
+            del rest[:length]
+        else:
+            break
+    while rest[1:2] == ["--"] and rest[0] in groups:
+        del rest[1]
+    return leading, rest
+
+
 def find_command(words: Sequence[str], paths: Container[str]) -> tuple[str, list[str]] | None:
     """Return the command at the start of `words` and the words that follow it."""
     for length in (2, 1):
