@@ -86,7 +86,7 @@ def _declared(param: Param) -> Any:
 def usage_error(program: str, groups: Iterable[str], arguments: Sequence[str], *commands: BaseCommand) -> UsageError:
     """Return the error for a command line that has no known command, or that `parser.parse` has refused.
 
-    `commands` need only have the one that the line names. Loading all of raftctl's takes longer than loading typer.
+    raftctl passes only the command that the line names, because loading all takes longer than loading typer.
     """
     group = typer.main.get_command(build(commands, groups))
     try:

@@ -15,7 +15,7 @@ REAL_STARTS = (
     *("test_python_processes.py", "test_python_builds_*", "test_day_*", "helm/*", "containers/*"),
     *("benchmarks/test_terminal_*", "test_hour_*", "kubernetes/*"),
 )
-"""The tests of starting, signals, forks and packages, and those that measure. Their programs are no forks."""
+"""These files start real programs, because they test starts, signals, forks or packages, or measure time."""
 
 DEEP_PARTS = {
     "hour": ("test_hour_processes.py",),

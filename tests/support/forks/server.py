@@ -79,7 +79,7 @@ def supervise(connection: socket.socket, own: list[object]) -> NoReturn:
 
 def kill_when_closed(connection: socket.socket, pid: int) -> None:
     select.select([connection], [], [])
-    # It may have ended by itself.
+    # The command may already have ended.
     with suppress(ProcessLookupError):
         os.kill(pid, signal.SIGKILL)
 
