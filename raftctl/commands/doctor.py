@@ -5,15 +5,14 @@ connections, certificates, versions, settings, backups and etcd gateways.
 """
 
 import os
-import shutil
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
+lazy import shutil
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.named_file import open_cluster_file
 from raftctl.cli.options import CHECK, CLUSTER_FILE
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.errors import has_waiting_nodes
@@ -23,17 +22,18 @@ from raftctl.cluster.view import HEALTHY, View
 from raftctl.diagnosis.diagnose import ask_cluster, diagnose, run_check
 from raftctl.diagnosis.findings import Facts, Finding, Severity, count_findings, findings_report, worst
 from raftctl.diagnosis.gather import gather
-from raftctl.diagnosis.node_directory import read_node_directory
-from raftctl.diagnosis.shared import merge_shared
 from raftctl.local.deployment import is_deployment
 from raftctl.output.output import note
 from raftctl.output.shell_commands import screen_lines, terminal_width, wrap_error
 from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, completed
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.command_line.command import Opt
+lazy from raftctl.cli.named_file import open_cluster_file
 lazy from raftctl.deploy.state import load_state
 lazy from raftctl.diagnosis.directories import diagnose_directories
 lazy from raftctl.diagnosis.local_node import ask_occupant, ask_running_node
+lazy from raftctl.diagnosis.node_directory import read_node_directory
+lazy from raftctl.diagnosis.shared import merge_shared
 lazy from raftctl.offline.data_dir import warn_if_cached
 
 DATA_DIRS: Final = Opt(

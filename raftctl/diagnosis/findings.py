@@ -11,7 +11,6 @@ from raftctl.cluster.access import KnownAccess
 from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
 from raftctl.cluster.status_report import headline, verdict
 from raftctl.cluster.view import Member, View
-from raftctl.diagnosis.node_directory import NodeProcess
 from raftctl.diagnosis.remedies import LOST_DIRECTORY, Embedded, Manual, Step, Target
 from raftctl.local.cluster_files import data_dir_of
 from raftctl.output.report import Highlight, Report
@@ -24,6 +23,7 @@ from raftnode.wire.client import EventRecord, Failed, NodeStatus
 from raftnode.wire.counted import counted
 from raftnode.wire.details import NodeDetails
 lazy from raftctl.cluster.gateway_health import Gateway
+lazy from raftctl.diagnosis.node_directory import NodeProcess
 
 UNKNOWN_TIME: Final = "1970-01-01T00:00:00.000Z"
 """The time of an event of unknown age. It counts as long ago."""
@@ -91,7 +91,7 @@ class Facts:
 
     None is in the future. Such an event has the earliest time that it can have, which may be UNKNOWN_TIME.
     """
-    processes: Mapping[str, NodeProcess] = field(default_factory=dict)
+    processes: Mapping[str, "NodeProcess"] = field(default_factory=dict)  # noqa: UP037
     """Members that do not answer, but whose data directory is on this machine."""
     elsewhere: Mapping[str, str] = field(default_factory=dict)
     """Members that answer only at another address than the others use, with that address."""

@@ -17,7 +17,6 @@ from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.event_reader import EventReader
 from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, usual_clock
 from raftctl.diagnosis.load import may_be_load, measure_load
-from raftctl.diagnosis.node_directory import NodeProcess, find_process
 from raftctl.diagnosis.remedies import find_remedies, nodes_with_credentials
 from raftctl.events.clocks import clock_offsets, median_ahead, with_right_times, without_future
 from raftctl.events.ordering import in_order
@@ -30,6 +29,7 @@ from raftnode.config.values import FUTURE_S, rfc3339
 from raftnode.wire.address import same_address
 from raftnode.wire.client import EventRecord, GetStatus, NodeStatus, StatusResult
 from raftnode.wire.hello import REJECT_REMOVED, REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET
+lazy from raftctl.diagnosis.node_directory import NodeProcess, find_process
 
 DETAILS_S: Final = 2.0
 REMOVED_S: Final = 1.0

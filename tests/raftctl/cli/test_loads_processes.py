@@ -71,7 +71,7 @@ raftctl clients |
 raftctl whoami |
 raftctl version |
 raftctl metrics | http prometheus ssl
-raftctl doctor | cluster-file ssl storage
+raftctl doctor | cluster-file storage
 raftctl config effective |
 raftctl config explain |
 raftctl cluster health |
