@@ -50,10 +50,10 @@ def test_a_node_of_a_script_inherits_from_it_and_ends_with_its_process(tmp_path,
 
 
 def test_a_command_of_a_script_has_its_output_and_exit_code():
-    script = '"$0" -m raftctl kv get k -e 127.0.0.1:1 --timeout 10ms; echo $?; "$0" -m raftnode --version; echo $?'
+    script = '"$0" -m raftctl context use absent; echo $?; "$0" -m raftnode --version; echo $?'
     forked, real = (
         subprocess.run(["sh", "-c", script, sys.executable], env=os.environ | more, capture_output=True, text=True)
         for more in ({}, {"PYTHONHASHSEED": "1"})
     )
     assert (forked.stdout, forked.stderr) == (real.stdout, real.stderr)
-    assert forked.stdout.startswith("4\nraftnode ")
+    assert forked.stdout.startswith("3\nraftnode ") and "no context" in forked.stderr
