@@ -138,10 +138,13 @@ def try_out(
 ) -> dict[str, list[str]]:
     """Send the dry run of `spread()`, and return what to send to each address. Raises CommandError on a refusal."""
     members = {member.id for member in found.view.members}
+    committed = max((member.status.commit_index for member in found.view.members if member.status), default=0)
     additions: dict[str, list[str]] = {}
     for member in found.view.members:
-        # A node that has missed a removal would still protect that member. It gets the addition from the others.
-        if member.status is None or not members.issuperset(other.id for other in member.status.members):
+        # A node that has missed a removal, or its commit, still protects that member. The others pass the addition on.
+        if (status := member.status) is None or status.commit_index < status.configuration_index <= committed:
+            continue
+        if not members.issuperset(other.id for other in status.members):
             continue
         allowed = _recorded(found.answers.get(member.id), members) if only_recorded else set(revocations)
         if addition := sorted(allowed.intersection(revocations)):

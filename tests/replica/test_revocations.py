@@ -416,3 +416,13 @@ def test_a_confirmation_does_not_outlast_its_connection(has_list):
     cluster.restart(3)
     cluster.run_for(2)
     assert known(admin, 1).stored_by == [1, 2, 3]
+
+
+@pytest.mark.parametrize("role", ["admin", "operator"])
+def test_a_member_keeps_its_certificate_while_its_removal_may_be_rolled_back(role):
+    cluster, admin = secured()
+    admin.send(1, change(admin, remove(3)))
+    cluster.run_until(lambda: not cluster.replica(1).node.configuration.holds(3))
+    cluster.network.cut(1, 2, 3)
+    answer = revoke(join(cluster, "on-call", role), 1, serial_of(cluster, 3), wait_ms=0)
+    assert (isinstance(answer, wire.Failed), listed(cluster, 1)) == (True, set())

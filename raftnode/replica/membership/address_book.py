@@ -129,11 +129,21 @@ class AddressBook:
         return self._members[1]
 
     def is_member(self, node: NodeId) -> bool:
-        """Return whether a node is a member, as far as this node knows. It may not have its own addition yet."""
+        """Return whether a node is a member, as far as this node knows. It may not have its own addition yet.
+
+        A node stays a member until its removal is committed, because the removal may be rolled back.
+        """
         configuration = self._node.configuration
+        holds = configuration.holds(node) or self._is_being_removed(node)
         if node != self.identity.node_id:
-            return configuration.holds(node)
-        return not self.is_removed and (configuration.holds(node) or node > configuration.highest_id)
+            return holds
+        return not self.is_removed and (holds or node > configuration.highest_id)
+
+    def _is_being_removed(self, node: NodeId) -> bool:
+        core = self._node
+        before = core.status().configuration_index - 1
+        is_uncommitted = core.commit_index <= before
+        return is_uncommitted and core.knows_configuration_at(before) and core.configuration_at(before).holds(node)
 
     def name_of(self, node: NodeId | None) -> str | None:
         """Return a member's name; its id as text if its name is not known; None for None."""

@@ -122,6 +122,8 @@ class RevocationRequests(PendingRequests[_Addition]):
         for shown in self._shared.certificates:
             if self._address_book.is_member(shown.id) and shown.node and by_serial(shown.node[-1]) in new:
                 reason = f"{shown.node[-1]} is the present certificate of the member {shown.name}"
+                if not self._node.configuration.holds(shown.id):
+                    reason += ", whose removal is not committed"
                 return refused(request_id, Refusal.MEMBER_CERTIFICATE, reason)
         if not (new - self._of_former_members()).isdisjoint(revocations_of(caller)):
             reason = f"{caller.identity} would revoke itself"
