@@ -154,6 +154,8 @@ def _record(client: ClientRow) -> dict[str, Any]:
         "work_ms_per_second": round(rates.work_s * 1000, 3) if rates else None,
         **rights_record(row.identity),
         "may": row.identity and grants(row.identity),
+        "by": row.by or None,
+        "serial": row.serial or None,
     }
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftnode.wire.identity import Identity
+from raftnode.wire.identity import Caller, Identity
 from raftnode.wire.traffic import TEXT_LENGTH_MAX, Traffic, TrafficPage
 
 CLOSED_ROWS_MAX: Final = 1000
@@ -25,13 +25,14 @@ _number: Final[Callable[[Traffic], int]] = attrgetter("number")
 
 class _Key(NamedTuple):
     identity: Identity | None
+    serial: str
     program: str
     host: str
     run: str
 
 
 class TrafficTable:
-    """One row for each identity, program and host.
+    """One row for each certificate or token, program and host.
 
     A client that lists the table also names its run. It gets a separate row while it is connected, so that leaving out
     this row hides no other client.
@@ -50,15 +51,17 @@ class TrafficTable:
         """The rows without a connection, in the order in which they lost their last one."""
 
     def join(
-        self, client: Identity | None, program: bytes, version: bytes, host: str, *, is_new: bool = True, run: str = ""
+        self, caller: Caller | None, program: bytes, version: bytes, host: str, *, is_new: bool = True, run: str = ""
     ) -> Traffic:
         """Return the row into which a connection counts until `leave()`. `is_new`: the client has just opened it."""
-        key = _Key(client, _text(program), host.strip("[]"), run)
+        client, by, serial = (None, "", "") if caller is None else (caller.identity, caller.by, caller.serial)
+        key = _Key(client, serial, _text(program), host.strip("[]"), run)
         row = self._rows.get(key)
         if row is None:
             self._last_number += 1
             name = "" if client is None else str(client)
-            row = self._rows[key] = Traffic(self._last_number, name, key.program, key.host, identity=client)
+            row = Traffic(self._last_number, name, key.program, key.host, identity=client, by=by, serial=serial)
+            self._rows[key] = row
             self._keys[row.number] = key
             self._by_number.append(row)
         self._closed.pop(key, None)

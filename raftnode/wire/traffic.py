@@ -31,7 +31,7 @@ Moment = Annotated[float, msgspec.Meta(ge=0, le=1e10)]
 
 @dataclass(slots=True)
 class Traffic:
-    """The totals of all connections of one identity, program and host. Empty text means unknown.
+    """The totals of all connections of one certificate or token, program and host. Empty text means unknown.
 
     Not a Struct, because each batch of requests changes it, and Python assigns to a slot faster.
     """
@@ -61,6 +61,10 @@ class Traffic:
     """How long its requests have kept the server busy, in steps above REQUEST_S. Bytes do not show a scan's cost."""
     identity: Identity | None = None
     """Its rights; None without TLS."""
+    by: str = ""
+    """How it has proved them: "certificate" or "token"."""
+    serial: str = ""
+    """The serial number of that certificate or token."""
 
 
 class TrafficPage(msgspec.Struct):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from raftnode.daemon.traffic_table import CLOSED_ROWS_MAX, ROWS_AT_ONCE, TrafficTable
 from raftnode.wire import client as wire
 from raftnode.wire.frame import HEADER_BYTES, encode_frame
-from raftnode.wire.identity import CLIENT, Identity
+from raftnode.wire.identity import CLIENT, Caller, Identity
 from raftnode.wire.traffic import TEXT_LENGTH_MAX, Traffic, decode_page, encode_page
 from tests.daemon.loop_helpers import echo
 from tests.daemon.tls_helpers import TlsWire
@@ -48,11 +48,11 @@ def test_a_run_has_a_separate_row_until_its_last_connection_closes(table):
 
 
 def test_a_row_is_a_name_a_program_and_a_host(table):
-    first = table.join(BILLING, b"worker.py", b"0.12.0", "10.0.0.1")
-    assert table.join(BILLING, b"worker.py", b"0.13.0", "10.0.0.1") is first
-    table.join(Identity("demo", CLIENT, "reports"), b"worker.py", b"", "10.0.0.1")
-    table.join(BILLING, b"cron.py", b"", "10.0.0.1")
-    table.join(BILLING, b"worker.py", b"", "[::1]", is_new=False)
+    first = table.join(Caller(BILLING), b"worker.py", b"0.12.0", "10.0.0.1")
+    assert table.join(Caller(BILLING), b"worker.py", b"0.13.0", "10.0.0.1") is first
+    table.join(Caller(Identity("demo", CLIENT, "reports")), b"worker.py", b"", "10.0.0.1")
+    table.join(Caller(BILLING), b"cron.py", b"", "10.0.0.1")
+    table.join(Caller(BILLING), b"worker.py", b"", "[::1]", is_new=False)
     assert [(r.client, r.program, r.host, r.version, r.connections, r.opened) for r in page(table).rows] == [
         ("billing", "worker.py", "10.0.0.1", "0.13.0", 2, 2),
         ("reports", "worker.py", "10.0.0.1", "", 1, 1),
@@ -177,17 +177,27 @@ def test_a_name_has_a_row_for_each_set_of_rights(table):
     """After a widening, the table shows who still uses the older certificate."""
     older = replace(BILLING, read_prefixes=())
     for identity in (BILLING, older, replace(BILLING)):
-        table.join(identity, b"worker.py", b"", "10.0.0.1")
+        table.join(Caller(identity), b"worker.py", b"", "10.0.0.1")
     assert [(row.client, row.identity, row.connections) for row in page(table).rows] == [
         ("billing", BILLING, 2),
         ("billing", older, 1),
     ]
 
 
+def test_each_certificate_and_token_of_a_name_has_a_row(table):
+    for by, serial in (("certificate", "1A"), ("certificate", "2B"), ("token", "3C"), ("certificate", "1A")):
+        table.join(Caller(BILLING, by, serial), b"worker.py", b"", "10.0.0.1")
+    assert [(row.by, row.serial, row.connections) for row in page(table).rows] == [
+        ("certificate", "1A", 2),
+        ("certificate", "2B", 1),
+        ("token", "3C", 1),
+    ]
+
+
 @pytest.mark.parametrize("field", ["prefixes", "read_prefixes"])
 def test_long_prefixes_shorten_a_page(table, field):
     identity = replace(BILLING, **{field: (b"x" * 1000,) * 99})
-    rows = [table.join(identity, b"%d" % number, b"", "10.0.0.1") for number in range(5)]
+    rows = [table.join(Caller(identity), b"%d" % number, b"", "10.0.0.1") for number in range(5)]
     first = page(table)
     second = page(table, first.following)
     assert (first.rows, second.rows, second.following) == (rows[:3], rows[3:], 0)

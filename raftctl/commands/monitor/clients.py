@@ -48,7 +48,8 @@ def clients(
     - SEEN: When it last connected, sent a request or disconnected.
     - WATCHES: Its open watches, if a client has 100 or more. A pipe keeps its columns, and has them after SEEN.
     - WORK/S: The server's time for its slow requests, such as scans and large deletions. Only -o wide shows it.
-    - MAY: Its roles and prefixes. Only -o wide shows it. A name that connects with different rights has a row for each.
+    - MAY: Its roles and prefixes. Only -o wide shows it. Each certificate or token of a name has its own rows, and JSON
+      has its `serial`.
 
     A terminal may cut a long PROGRAM. -o wide shows all of it, and adds WATCHES, the VERSION that its newest connection
     has named, and the totals since the server started. OPENED counts connections. -o name prints each CLIENT once, or

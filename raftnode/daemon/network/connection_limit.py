@@ -209,9 +209,8 @@ class InboundConnections:
         self.limiter.welcome_client(connection)
         self._clients[connection.caller is not None] += 1
         hello, received = connection.hello, connection.traffic.bytes_in
-        identity = None if connection.caller is None else connection.caller.identity
         connection.traffic = self.traffic.join(
-            identity, hello.program, hello.version.encode(), connection.host, run=hello.run
+            connection.caller, hello.program, hello.version.encode(), connection.host, run=hello.run
         )
         # Its first requests may have arrived with the Hello.
         connection.traffic.bytes_in += received

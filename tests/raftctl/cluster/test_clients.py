@@ -15,7 +15,7 @@ from raftctl.cluster.gateway_health import Gateway
 from raftnode.daemon.traffic_table import CLOSED_ROWS_MAX, ROWS_AT_ONCE, TrafficTable
 from raftnode.wire import client as wire
 from raftnode.wire.details import Durations, NodeDetails
-from raftnode.wire.identity import CLIENT, Identity
+from raftnode.wire.identity import CLIENT, Caller, Identity
 from raftnode.wire.tls import Credentials
 from raftnode.wire.traffic import Traffic, TrafficPage, encode_page
 from tests.support.certificates import authority
@@ -39,7 +39,7 @@ class Server:
 
     def add(self, program, client="", **rates):
         identity = Identity("demo", CLIENT, client, ("writer",), (b"svc/",), (b"config/",)) if client else None
-        row = self.table.join(identity, program.encode(), b"1.0", "10.0.0.31")
+        row = self.table.join(identity and Caller(identity, serial="1A"), program.encode(), b"1.0", "10.0.0.31")
         row.requests = 1
         self.rates.append((row, rates))
         return row
@@ -172,7 +172,7 @@ def test_json_has_the_rates_the_totals_and_each_server(staged, cli):
         | {"seen_ms": 0, "opened": 1, "requests": 21, "bytes_in": 24, "bytes_out": 28}
         | {"watches": 3, "work_ms_per_second": 250}
         | {"roles": ["writer"], "prefixes": ["svc/"], "read_prefixes": ["config/"]}
-        | {"may": "writer within svc/; reader within config/"}
+        | {"may": "writer within svc/; reader within config/", "by": "certificate", "serial": "1A"}
     ]
     (server,) = got["servers"]
     assert server.pop("started_at")[:18] <= server.pop("complete_since") < got["ts"]

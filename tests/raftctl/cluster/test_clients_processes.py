@@ -20,7 +20,7 @@ from raftnode.wire.client import GetClients, GetStatus, Read
 from raftnode.wire.frame import encode_frame
 from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
-from raftnode.wire.identity import CLIENT, Identity
+from raftnode.wire.identity import CLIENT, Caller, Identity
 from raftnode.wire.traffic import decode_page
 from raftnode.wire.usage import MeasureKeys
 from tests.gateway.processes import running_gateway
@@ -203,7 +203,7 @@ def test_ever_new_names_fill_a_bounded_table(site):
 
 @pytest.mark.parametrize(("output", "program"), [("table", "x" * 16 + "... "), ("wide", "x" * 16)])
 def test_a_long_program_does_not_break_the_rows_on_a_terminal(cluster, output, program):
-    cluster.traffic[1].join(gateway_identity("demo", "n1"), b"x" * 64, b"", "10.0.0.31")
+    cluster.traffic[1].join(Caller(gateway_identity("demo", "n1")), b"x" * 64, b"", "10.0.0.31")
     cluster.traffic[1].join(None, b"", b"", "10.0.0.31")
     with Terminal("clients", "-o", output, columns=74) as terminal:
         assert terminal.end() == 0
@@ -219,7 +219,7 @@ def test_a_long_program_does_not_break_the_rows_on_a_terminal(cluster, output, p
 @pytest.mark.parametrize("watches", [99, 5000])
 @pytest.mark.parametrize("options", [(), ("--watch=100ms",)])
 def test_a_terminal_has_a_column_for_many_watches(cluster, watches, options):
-    cluster.traffic[1].join(BILLING, b"worker.py", b"", "10.0.0.31").watches = watches
+    cluster.traffic[1].join(Caller(BILLING), b"worker.py", b"", "10.0.0.31").watches = watches
     with Terminal("clients", *options, columns=80) as terminal:
         text = terminal.wait_for("5000" if watches == 5000 else "0 B")
         if options:
@@ -230,7 +230,7 @@ def test_a_terminal_has_a_column_for_many_watches(cluster, watches, options):
 
 def test_the_live_screen_fits_and_survives_an_outage(cluster):
     for number in range(40):
-        cluster.traffic[1].join(BILLING, b"worker%d.py" % number, b"", "10.0.0.31")
+        cluster.traffic[1].join(Caller(BILLING), b"worker%d.py" % number, b"", "10.0.0.31")
     cluster.stop(3)
     with Terminal("clients", "--watch=100ms", columns=80) as terminal:
         text = terminal.wait_for("0 B")
