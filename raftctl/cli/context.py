@@ -90,6 +90,10 @@ class CommandContext:
         """Return the value of one of the command's own options; None if the command has no such option."""
         return self._values.get(name)
 
+    def show_option(self, name: str, value: str) -> None:
+        """Give an argument or option this value in advice from now on, because the given one may be a secret."""
+        self._values = self._values | {name: value}
+
     def use_cluster_file(self, file: ClusterFile, credentials: str) -> None:
         """Make a cluster file an origin of the target, with these credentials. Call it before anything is asked."""
         if self._file is None and self.common.get("bundle") is None:

@@ -97,7 +97,7 @@ COMMANDS: Final = {
     "tls node": Entry("tls.commands:node", "Issue certificates for nodes"),
     "tls gateway": Entry("tls.commands:gateway", "Issue certificates for etcd gateways"),
     "tls client": Entry("tls.commands:client", "Issue a certificate for a client"),
-    "tls token": Entry("tls.commands:token", "Issue a token for a program that cannot use a certificate"),
+    "tls token": Entry("tls.token:token", "Issue a token for a program that cannot use a certificate"),
     "tls renew": Entry("tls.commands:renew", "Renew certificates: same names and roles, new keys"),
     "tls revoke": Entry("tls.revoke:revoke", "Revoke a client, a certificate or a token"),
     "tls status": Entry("tls.status:status", "Show how each node uses TLS, and who still connects without it"),

@@ -14,7 +14,7 @@ from raftctl.cluster.view import View
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import UsageError
-from raftnode.wire.revocations import RevocationStatus, digest_of, subject_of, summary_of
+from raftnode.wire.revocations import RevocationStatus, digest_of, summary_of
 lazy from raftctl.cluster.gateway_health import Gateway
 lazy from raftctl.cluster.revocations import Survey, carry_over, survey
 lazy from raftnode.config.access_file import ACCESS_FILE, AccessList
@@ -196,16 +196,13 @@ def _listed_unshared_problems(lists: Survey, in_file: frozenset[str]) -> Iterato
         return
     names = {member.id: member.name for member in lists.view.members}
     late = tuple(names[node] for node, answer in lists.answers.items() if not unshared <= set(answer.unshared))
-    is_one = len(unshared) == 1
     fact = f"only access.toml revokes {summary_of(unshared)}, and not the members' list"
     if late:
         fact += f", so revoked clients are still accepted by {escape_text(', '.join(late))}"
     else:
         fact += ", so a new node would not know that"
-    # The command also shares the rest of the CA's file.
-    first = subject_of(min(unshared - in_file or unshared))
-    advice = f"share {'it' if is_one else 'them' if unshared <= in_file else 'each'} with all members"
-    yield Problem(UNSHARED, "", fact, advice, raftctl("tls revoke", first), members=late)
+    advice = f"share {'it' if len(unshared) == 1 else 'them'} with all members"
+    yield Problem(UNSHARED, "", fact, advice, raftctl("tls revoke --from-file"), members=late)
 
 
 def _gateway_problems(

@@ -156,7 +156,7 @@ def lost_key_warnings(
             warnings.append(silence_warning(place) + "; otherwise repeat this command when it answers")
     for serial, owner in sorted(_unplaced_serials(pki, facts, records).items()):
         reason = f"warning: a record has {owner}, whose machine is unknown; if that is lost, run this after the restore"
-        warnings.append(advise(reason, "tls revoke", serial, "--install", "-f", facts.file.path))
+        warnings.append(advise(reason, "tls revoke", serial, "-f", facts.file.path))
     return warnings
 
 

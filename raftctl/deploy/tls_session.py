@@ -21,10 +21,8 @@ from raftctl.deploy.too_old import check_old_nodes, old_nodes
 
 
 @contextmanager
-def tls_session(
-    path: Path, machines: Machines, warn: Callable[[str], None], *, signs: bool
-) -> Iterator[Callable[[], str]]:
-    """Lock the machines, and refuse a stale directory or an old cluster. If the command `signs`, check the clock.
+def tls_session(path: Path, machines: Machines, warn: Callable[[str], None]) -> Iterator[Callable[[], str]]:
+    """Lock the machines, and refuse a stale directory, an old cluster or a wrong clock.
 
     Yields a function that publishes the changes of pki/, and returns the id of their stamp. Raises CommandError.
     """
@@ -38,8 +36,7 @@ def tls_session(
         check_members(facts, find_standings(facts, Wishes()))
         if old_nodes(facts):
             check_old_nodes(with_view(site, facts), Wishes(user=machines.user))
-        if signs:
-            check_signing_clock(facts.listed_reports)
+        check_signing_clock(facts.listed_reports)
         inheritance = find_inheritance(site.pki, facts)
         site.pki.add_revocations(facts.shared_revocations.union(inheritance.revocations))
         site.save(site.state.with_lost_authorities(inheritance.lost_authorities))

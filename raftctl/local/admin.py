@@ -1,33 +1,50 @@
 """Finds the administrator's credentials in a CA's directory, without loading `cryptography`."""
 
 import os
+import time
+from collections.abc import Collection, Set
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
 from raftnode.config.settings import SettingsError
-from raftnode.wire.identity import Caller
+from raftnode.wire.identity import Caller, revocations_of
+lazy from raftctl.offline.revocations import revocations_in_directory
 lazy from raftnode.config.access_file import ACCESS_FILE, AccessList
-lazy from raftnode.wire.tls import Credentials, CredentialsError
+lazy from raftnode.wire.tls import Credentials, CredentialsError, TlsError
 
 ADMIN: Final = "admin"
 
 
-def admin_in(pki: Path) -> str:
-    """Return the directory admin; if that is revoked or missing, its successor admin2, admin3... "": none is readable.
+def admin_in(pki: Path, data_dirs: Collection[Path] = ()) -> str:
+    """Return the directory of a valid admin, preferably admin, admin2, admin3... "": none is readable.
 
-    If all are revoked, it is the first one, so that the nodes give the reason.
+    `data_dirs` are those of nodes, whose revocations count too. If no admin is valid, the result is the first with such
+    a name, so that the nodes give the reason.
     """
-    successors = sorted(pki.glob(f"{ADMIN}[0-9]*"), key=lambda path: (len(path.name), path.name))
-    found = [path for path in (pki / ADMIN, *successors) if os.access(path / "client.key", os.R_OK)]
-    if found in ([], [pki / ADMIN]):
-        return str(found[0]) if found else ""
-    return str(next((path for path in found if _is_admitted(path)), found[0]))
+    clients = sorted((path for path in pki.glob("*") if os.access(path / "client.key", os.R_OK)), key=_preference)
+    usual = [path for path in clients if _is_usual(path)]
+    if clients == usual and len(usual) < 2:
+        return str(next(iter(usual), ""))
+    revoked = {each for data_dir in data_dirs for each in revocations_in_directory(str(data_dir)).revocations}
+    return str(next(chain((path for path in clients if _is_valid_admin(path, revoked)), usual), ""))
 
 
-def _is_admitted(directory: Path) -> bool:
+def _is_usual(directory: Path) -> bool:
+    return directory.name.rstrip("0123456789") == ADMIN
+
+
+def _preference(directory: Path) -> tuple[bool, int, str]:
+    return not _is_usual(directory), len(directory.name), directory.name
+
+
+def _is_valid_admin(directory: Path, revoked: Set[str]) -> bool:
     try:
         certificate = Credentials(directory).certificate
-        access = AccessList.load(directory.parent / ACCESS_FILE)
-    except CredentialsError, SettingsError:
+        certificate.check_dates(time.time())
+        caller = Caller(certificate.identity, serial=certificate.serial)
+        if "admin" not in caller.identity.roles or not revoked.isdisjoint(revocations_of(caller)):
+            return False
+        return not AccessList.load(directory.parent / ACCESS_FILE).is_revoked(caller)
+    except CredentialsError, SettingsError, TlsError:
         return False
-    return not access.is_revoked(Caller(certificate.identity, serial=certificate.serial))

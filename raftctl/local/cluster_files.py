@@ -85,7 +85,7 @@ def local_credentials(file: ClusterFile) -> str:
     if not with_tls:
         return ""
     own = (str(path) for path in map(tls_dir_of, with_tls) if os.access(path / "node.key", os.R_OK))
-    return admin_in(file.path.parent / "pki") or next(own, "")
+    return admin_in(file.path.parent / "pki", with_tls) or next(own, "")
 
 
 def tls_data_dirs(file: ClusterFile) -> list[Path]:

@@ -298,11 +298,11 @@ class Revocation:
         return spread(self._cluster, revocations, only_recorded=True, enough=enough, found=found)
 
     def _write(self) -> bool:
-        """Add the revocations to pki/access.toml. Return whether it lacked any. A failure only warns."""
-        if self._pki is None or self._revocations <= self._pki.access.revocations:
+        """Add the members' list to pki/access.toml. Return whether it lacked any of this. A failure only warns."""
+        if self._pki is None or self._found is None or self._revocations <= self._pki.access.revocations:
             return False
         try:
-            self._pki.add_revocations(self._revocations)
+            self._pki.add_revocations(self._found.shared | self._revocations)
         except CommandError as error:
             what = f"{self._pki.access_file} may lack the revocation: {error.what}: {error.why}"
             self._warnings.append(f"{what}; after a repair, repeat: " + self._again)

@@ -2,6 +2,7 @@
 
 directory.py          the CA's directory, with everything that it has issued
 certificates.py       makes and reads certificates
+evidence.py           the credentials that this directory and the nodes know
 rules.py              lifetimes, due dates, hosts, and the guard against a lockout
 admins.py             chooses the administrator's name, which changes if it is revoked
 rotation.py           the steps that replace the CA

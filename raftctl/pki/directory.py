@@ -29,7 +29,7 @@ from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedError, UsageError, permission_denied
 from raftnode.client.connections.token_file import TOKEN_FILE
 from raftnode.config import paths
-from raftnode.config.access_file import ACCESS_FILE, AccessList, render_revocations
+from raftnode.config.access_file import ACCESS_FILE, AccessList, Token, render_revocations
 from raftnode.storage.directory import pass_to_owner
 from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
@@ -163,6 +163,21 @@ class Pki:
                 if certificate.identity.name == path.parent.name:
                     found[path.parent.name] = certificate
         return found
+
+    @property
+    def credentials(self) -> list[Caller]:
+        """Every certificate and token. A current certificate may come from another program, and have no record."""
+        found = {each.serial: each for each in (*self.issued, *self.current.values())}
+        return [
+            *(Caller(each.identity, serial=each.serial, until=each.not_after) for each in found.values()),
+            *(Caller(token.identity, "token", token.serial, token.ends_at) for token in self.access.tokens),
+        ]
+
+    @property
+    def valid_tokens(self) -> list[Token]:
+        """The tokens that have neither expired nor been revoked."""
+        live = (token for token in self.access.tokens if token.ends_at is None or token.ends_at > time.time())
+        return [token for token in live if not self.revokes(Caller(token.identity, serial=token.serial))]
 
     def _holders_files(self, *names: str) -> Iterator[Path]:
         """Give the files with these names in the directory of each NAME.
@@ -378,6 +393,18 @@ class Pki:
                 "give another name, or move it away",
                 code="E_EXISTS",
             )
+        self.check_case(name)
+
+    def check_case(self, name: str) -> None:
+        """Raise RefusedError if a new name differs from another one only in case."""
+        alike = {each.identity.name for each in self.credentials if by_name(each.identity.name) == by_name(name)}
+        if alike and name not in alike:
+            raise RefusedError(
+                f"{name} differs from {min(alike)} only in case",
+                "a revocation of one name would also end the other",
+                f"give another name, or write {min(alike)}",
+                code="E_EXISTS",
+            )
 
     def add_access(self, section: str) -> None:
         """Add a section to access.toml. Its existing text is kept."""
@@ -391,7 +418,7 @@ class Pki:
         self.__dict__.pop("access", None)
 
     def add_revocations(self, revocations: Iterable[str]) -> None:
-        """Add those to access.toml that it lacks. This takes the lock of `changing()`."""
+        """Add those to access.toml that it lacks, and remove nothing. This takes the lock of `changing()`."""
         if wanted := set(revocations) - self.access.revocations:
             with self.changing():
                 if missing := wanted - self.access.revocations:

@@ -4,7 +4,6 @@ from typing import Final, NamedTuple, Protocol
 
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotAllowedError, UsageError
-from raftnode.cli_common.text import quote
 from raftnode.wire.hello import (
     DENIED_CERTIFICATE,
     DENIED_NAME,
@@ -116,11 +115,10 @@ def _denied_advice(cause: str, owner: str) -> str:
     """Return the advice for REJECT_DENIED. `owner` is empty for a token, and `cause` if the node sends none."""
     client, token = raftctl("tls client NAME --role ROLE"), raftctl("tls token NAME --role ROLE --file FILE")
     name = owner or "NAME"
-    ask = (
-        "somebody revoked it on purpose: ask why, and for its replacement, which may have fewer rights; "
-        f"only if {quote(name)} should have the same rights again, get a new certificate"
-    )
-    renew, copy = advise(ask, "tls renew", name), "copy the CA's access.toml to that node"
+    ask = "somebody revoked it on purpose: ask why, and for its replacement, which may have fewer rights"
+    renew = advise(f"{ask}; the CA issues a client's", "tls client", name, "--role", "ROLE", "--replace")
+    renew += advise("; a node's or a gateway's", "tls renew", name)
+    copy = "copy the CA's access.toml to that node"
     other = "a certificate for another name: " + client if owner else "a token for another name: " + token
     by_cause = {
         DENIED_CERTIFICATE: renew,

@@ -56,6 +56,11 @@ _HOLDERS: Final = (r"(?:raft://[^/]*)?/?client[/ ]([^/?]*)(?:\?.*)?", r".*\bCN ?
 _KEYS: Final = {"token": ("name", "sha256", "roles", "prefixes", "until"), "revoked": ("serial", "name")}
 
 
+def token_serial(sha256: str) -> str:
+    """Return the serial number of the token with this SHA-256, which is its first half."""
+    return parse_serial(sha256[:32])
+
+
 @dataclass(frozen=True)
 class Token:
     """A secret that replaces a certificate. The cluster name in `identity` is empty."""
@@ -66,8 +71,8 @@ class Token:
 
     @property
     def serial(self) -> str:
-        """The number that revokes this token alone: the first half of its SHA-256."""
-        return parse_serial(self.sha256[:32])
+        """The number that revokes this token alone."""
+        return token_serial(self.sha256)
 
     @property
     def ends_at(self) -> float | None:

@@ -57,7 +57,7 @@ def test_a_drill_that_removes_a_namesake_leaves_production_alone(team: Team) -> 
 
 def test_a_copy_with_other_machines_does_not_join_them_to_production(team: Team) -> None:
     begin_drill(team, "n7")
-    for line in ("deploy", "tls revoke intern --install -f"):
+    for line in ("deploy", "tls token ci --role reader --install -f"):
         assert "E_STILL_RUNS" in team.run("drill", f"{line} drill/cluster.toml").output
 
 

@@ -154,7 +154,8 @@ def lose_site_after_a_rotation(site: Loopback) -> Path:
     shutil.copytree("prod/pki/admin", "leaver")
     site.write_file(2, directory="older")
     rotate(site)
-    site.raftctl("tls revoke ci --install -f prod/cluster.toml")
+    site.raftctl("tls revoke ci -f prod/cluster.toml")
+    site.deploy()
     site.systemctl(1, "start raftnode-backup")
     site.power_off(1)
     return copy
@@ -222,7 +223,8 @@ def test_a_wiped_machines_record_refuses_a_forgotten_ca_too(site: Loopback) -> N
 @pytest.mark.long
 def test_the_way_out_works_on_a_machine_that_has_missed_the_rotation(site: Loopback) -> None:
     form_with_remote(site)
-    site.raftctl("tls revoke 0123456789 --unknown --install -f prod/cluster.toml")
+    site.raftctl("tls revoke 0123456789 --unknown -f prod/cluster.toml")
+    site.deploy()
     shutil.copytree("prod", "older")
     site.power_off(1)
     site.write_file(2)

@@ -1,12 +1,9 @@
-"""raftctl tls node, gateway, client, token and renew: make certificates and tokens."""
+"""raftctl tls node, gateway, client and renew: make certificates."""
 
-import datetime
-import hashlib
 import ipaddress
 import re
-import secrets
 from collections.abc import Sequence
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from typing import Annotated
 
 from raftctl.cli.command import command
@@ -18,26 +15,21 @@ from raftctl.commands.tls.issued import (
     check_new_client,
     find_pki,
     issue,
-    say_whose,
+    say_what_still_works,
 )
 from raftctl.commands.tls.rights import PREFIX, READ, ROLE, WRITE, RightOptions, client_identity, with_present_rights
-from raftctl.deploy.tls_install import INSTALL, USER, install, installing
+from raftctl.deploy.tls_install import INSTALL, USER, installing
 from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
-from raftctl.local.atomic_write import destination, is_standard_output
-from raftctl.output.report import Report
-from raftctl.output.rights import grants, rights_record
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, lifetime_days
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import NotFound, UsageError
+from raftnode.cli_common.errors import NotFound, RefusedError, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.command_line.command import Arg, Opt
-from raftnode.config.access_file import Token, render_token
-from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import NODE, Identity
 from raftnode.wire.tls import Certificate
-lazy from raftctl.commands.tls.narrowing import narrow, say_what_still_works, wider_certificates
+lazy from raftctl.commands.tls.narrowing import replace_rights
 lazy from raftctl.pki.directory import Pki
 
 
@@ -133,7 +125,7 @@ def client(
     write: Annotated[tuple[str, ...], WRITE] = (),
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
     days: Annotated[int, Opt("--days", "How long the certificate is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
-    replace: Annotated[bool, Opt("--replace", "Change its rights, and revoke certificates with more.")] = False,
+    replace: Annotated[bool, Opt("--replace", "Change its rights, and revoke what has more.")] = False,
     keep_rights: Annotated[bool, Opt("--keep-rights", "With --replace, only add rights, and revoke nothing.")] = False,
     offline: Annotated[bool, Opt("--offline", "Only write the CA's directory, and ask no node.")] = False,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
@@ -151,89 +143,21 @@ def client(
     - backup: Read the status, and copy the log and the snapshots.
     - admin: Everything.
 
-    --replace revokes each older certificate of this name that has a right that the new one lacks. It then has the exit
-    codes of `raftctl tls revoke`. Other certificates and all tokens keep working.
+    --replace revokes each certificate and token of this name that has a right that the new certificate lacks, if the
+    CA's directory or the recent clients show it. It then has the exit codes of `raftctl tls revoke`.
 
     Example: raftctl tls client billing --read config/ --write billing/ -f demo
     """
     authority = find_pki(cluster_file, pki)
     identity = client_identity(ctx, authority.cluster, name, RightOptions(role, prefix, read, write))
-    if keep_rights:
-        identity = with_present_rights(authority, identity)
-    if replace and not keep_rights and (wider := wider_certificates(authority, identity)):
-        narrow(ctx, authority, identity, days, wider)
+    if replace and not keep_rights:
+        replace_rights(ctx, authority, identity, days)
     else:
-        issue(ctx, authority, [(identity, days)], cluster_file)
+        silence = learn_revocations(ctx, authority, cluster_file)
+        identity = with_present_rights(authority, identity) if keep_rights else identity
+        issue(ctx, authority, [(identity, days)], cluster_file, silence=silence)
     if not dry_run:
         say_what_still_works(ctx, authority, identity)
-
-
-@command("tls token", connects=True)
-@installing
-def token(
-    ctx: CommandContext,
-    name: Annotated[str, Arg("NAME", "The program's name, as the nodes' events show it.")],
-    *,
-    role: Annotated[tuple[str, ...], ROLE] = (),
-    read: Annotated[tuple[str, ...], READ] = (),
-    write: Annotated[tuple[str, ...], WRITE] = (),
-    prefix: Annotated[tuple[str, ...], PREFIX] = (),
-    days: Annotated[int, Opt("--days", "How long the token is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
-    file: Annotated[str | None, Opt("--file", "The token's new file, or - for standard output.", "FILE")] = None,
-    cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
-    pki: Annotated[str | None, DIRECTORY] = None,
-    install_: Annotated[bool, INSTALL] = False,
-    user: Annotated[str | None, USER] = None,
-    dry_run: Annotated[bool, DRY_RUN] = False,
-) -> None:
-    """Issue a token: a secret for a program that cannot use a certificate.
-
-    The token is written only once, by default to NAME/token in the CA's directory. Its SHA-256 and its permissions are
-    added to the CA's access.toml; the token is valid on nodes that have a copy of that file.
-
-    To replace a token, issue a second one with --file; both are valid until they expire.
-
-    Example: raftctl tls token ci --write ci/ -f demo/cluster.toml
-    """
-    authority = find_pki(cluster_file, pki)
-    authority.check_exists()
-    identity = client_identity(ctx, "", name, RightOptions(role, prefix, read, write))
-    learn_revocations(ctx, authority, cluster_file)
-    until = datetime.datetime.now(datetime.UTC).replace(microsecond=0) + datetime.timedelta(days=days)
-    place = file or str(authority.directory / name / "token")
-    if not dry_run:
-        secret = secrets.token_urlsafe(32)
-        entry = render_token(Token(identity, hashlib.sha256(secret.encode()).hexdigest(), until))
-    with nullcontext() if dry_run else authority.changing():
-        check_new_client(authority, name, needs_directory=file is None)
-        if not dry_run:
-            with (
-                authority.token_directory(name)
-                if file is None
-                else destination(ctx.output, file, replace=False) as write_token
-            ):
-                authority.add_access(entry)
-                write_token(f"{secret}\n".encode())
-    emit = ctx.output.emit_beside if is_standard_output(place) and not dry_run else ctx.output.emit
-    record, line = ctx.changed(
-        True,
-        f"token for {name}: {grants(identity)}, until {until:%Y-%m-%d}",
-        f"would make a token for {name}: {grants(identity)}",
-        name=name,
-        **rights_record(identity),
-        until=rfc3339(until.timestamp()),
-        file=place,
-    )
-    emit(Report("tls.token", record, line, names=[name]))
-    if dry_run:
-        return
-    if file is None:
-        say_whose(ctx, name, authority.directory / name)
-    if install_:
-        install(ctx, authority, cluster_file, files=authority.access_file.name)
-    else:
-        places = find_places(ctx, authority, own_cluster_file(ctx, authority, cluster_file))
-        ctx.note("it is valid on the nodes that have the new access.toml:", *places.copy_access(authority))
 
 
 @command("tls renew", connects=True)
@@ -261,8 +185,8 @@ def renew(
 ) -> None:
     """Renew certificates, with the same names and rights, and new keys.
 
-    The old certificates stay valid until they expire, unless you revoke them. If a certificate is damaged, the others
-    are still renewed, and the exit code is 3.
+    The old certificates stay valid until they expire, unless you revoke them. A client whose certificate is revoked is
+    refused. If a certificate is damaged, the others are still renewed, and the exit code is 3.
 
     Example: raftctl tls renew n1 billing -f demo/cluster.toml
     """
@@ -274,7 +198,7 @@ def renew(
         )
     authority = find_pki(cluster_file, pki)
     authority.check_exists()
-    learn_revocations(ctx, authority, cluster_file)
+    silence = learn_revocations(ctx, authority, cluster_file)
     current = authority.current
     damage = authority.damage(*names)
     if missing := [name for name in names if name not in current and authority.damage(name) is None]:
@@ -287,6 +211,16 @@ def renew(
         )
     gateways = authority.gateways
     servers = {*gateways, *(name for name, found in current.items() if found.identity.kind == NODE)}
+    for name in names:
+        if name in current and name not in servers and authority.is_revoked(current[name]):
+            check_new_client(authority, name, needs_directory=False)
+            raise RefusedError(
+                f"the certificate of {name} is revoked, so it is not renewed",
+                "somebody did that on purpose, perhaps to take rights away; nothing was renewed",
+                "ask why; then issue one with the rights that it should have: "
+                + raftctl("tls client", name, "--role", "ROLE", "--replace", *authority.option),
+                code="E_REVOKED",
+            )
     chosen = [
         found
         for name, found in current.items()
@@ -308,7 +242,7 @@ def renew(
     wanted = [(c.identity, days or lifetime_days(c)) for c in chosen]
     if wanted or damage is None:
         renewed = {identity.name: () for identity, _ in wanted if identity.name in gateways}
-        issue(ctx, authority, wanted, cluster_file, gateways=renewed, renews=True, installs=install_)
+        issue(ctx, authority, wanted, cluster_file, gateways=renewed, renews=True, installs=install_, silence=silence)
     if damage is not None:
         raise damage
 

@@ -15,7 +15,7 @@ from raftctl.output.rights import grants, rights_record
 from raftctl.pki import open_pki, pki_beside
 from raftctl.pki.rules import certificate_host
 from raftctl.recovery.rescue import HOST
-from raftnode.cli_common.advice import advise_shell
+from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.client.variables import CREDENTIALS
@@ -62,20 +62,20 @@ def issue(
     gateways: Mapping[str, Sequence[str]] | None = None,
     renews: bool = False,
     installs: bool = False,
+    silence: str | None = None,
 ) -> None:
     """Issue a certificate for each identity and number of days, print them all, and say what to copy where.
 
     A holder keeps a valid certificate, unless the command `renews` it. `gateways` has further hosts for the holders
-    that are or become gateways. Raises CommandError.
+    that are or become gateways. `silence` is the result of an earlier `learn_revocations()`. Raises CommandError.
     """
     gateways, dry_run = gateways or {}, ctx.option("dry_run")
     nodes = [identity.name for identity, _ in wanted if identity.kind == NODE]
-    # `tls renew` has asked before it chose the holders.
-    silence = "" if renews or ctx.option("offline") else learn_revocations(ctx, pki, cluster_file)
+    silence = learn_revocations(ctx, pki, cluster_file) if silence is None else silence
     hosts = _hosts(ctx, pki, nodes, gateways, cluster_file) if gateways or (nodes and not dry_run) else {}
     issued = write_certificates(ctx, pki, wanted, hosts, renews=renews)
-    if silence and (kept := [name for name in issued.former if name not in issued.new]):
-        ctx.note(f"only {pki.access_file} was checked for a revocation of {', '.join(kept)}: {silence}")
+    if silence and (known := [name for name, former in issued.former.items() if former]):
+        ctx.output.warn(f"only {pki.access_file} was checked for a revocation of {', '.join(known)}: {silence}")
     ctx.output.emit(holders_report(ctx, pki, issued, changes=bool(issued.new)))
     if dry_run:
         return
@@ -130,12 +130,13 @@ def write_certificates(
 
 def _is_due(pki: Pki, identity: Identity, found: Certificate | None, hosts: Sequence[str]) -> bool:
     """Return whether a holder needs a new certificate. Only a gateway's must have all `hosts`."""
-    if found is None or not _is_equivalent(found.identity, identity) or not pki.is_usable(found):
+    if found is None or not is_equivalent(found.identity, identity) or not pki.is_usable(found):
         return True
     return identity.kind == CLIENT and bool(hosts) and not set(hosts) <= set(pki.hosts_of(identity.name))
 
 
-def _is_equivalent(one: Identity, other: Identity) -> bool:
+def is_equivalent(one: Identity, other: Identity) -> bool:
+    """Return whether both have the same name and the same rights."""
     is_same_holder = (one.cluster, one.kind, one.name) == (other.cluster, other.kind, other.name)
     return is_same_holder and includes(one, other) and includes(other, one)
 
@@ -187,6 +188,20 @@ def say_whose(ctx: CommandContext, name: str, directory: Path) -> None:
     ctx.note(advise_shell(f"give that directory only to {name}", export))
 
 
+def say_what_still_works(ctx: CommandContext, pki: Pki, identity: Identity) -> None:
+    """Name a client's older certificates and its wider tokens, which the new certificate does not end."""
+    current = pki.current[identity.name]
+    for found in pki.issued:
+        if found.identity.name == identity.name and found.serial != current.serial and pki.is_usable(found):
+            until = rfc3339(found.not_after)[:10]
+            works = f"an older certificate ({grants(found.identity)}) still works until {until}; to revoke it now: "
+            ctx.note(works + raftctl("tls revoke", found.serial, *pki.option))
+    for token in pki.valid_tokens:
+        if token.identity.name == identity.name and not includes(identity, token.identity):
+            works = f"warning: a token of {identity.name} ({grants(token.identity)}) has more rights; to revoke it: "
+            ctx.note(works + raftctl("tls revoke", token.serial, *pki.option))
+
+
 def check_new_client(pki: Pki, name: str, *, needs_directory: bool = True) -> None:
     """Raise CommandError if a client with this name cannot get a certificate or a token."""
     if pki.revokes_name(name):
@@ -198,6 +213,8 @@ def check_new_client(pki: Pki, name: str, *, needs_directory: bool = True) -> No
         )
     if needs_directory:
         pki.check_name(name)
+    else:
+        pki.check_case(name)
 
 
 def check_holder(ctx: CommandContext, pki: Pki, identity: Identity, current: Certificate | None) -> None:
@@ -207,7 +224,7 @@ def check_holder(ctx: CommandContext, pki: Pki, identity: Identity, current: Cer
         check_new_client(pki, name, needs_directory=current is None)
     elif current is None:
         pki.check_name(name)
-    if current is None or _is_equivalent(current.identity, identity):
+    if current is None or is_equivalent(current.identity, identity):
         return
     is_client = identity.kind == CLIENT == current.identity.kind and name not in pki.gateways
     if not (is_client and ctx.option("replace")):

@@ -1,109 +1,63 @@
-"""tls client --replace: revokes the older certificates that have a right that the new one lacks.
+"""tls client --replace: revokes the older certificates and the tokens that have a right that the new one lacks.
 
-The revocation is checked first, then the certificate is replaced, and then the older ones are revoked. The CA's
-directory records every certificate, so a repetition finds them again, and finishes an interrupted command.
+The revocation is checked first, then the certificate is replaced, and then the others are revoked. A repetition finds
+them again, and finishes an interrupted command.
 """
 
-import time
-from collections.abc import Collection, Mapping, Sequence
-from typing import Any
+from functools import cache, partial
 
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.issued import Issued, check_holder, holders_report, say_whose, write_certificates
-from raftctl.commands.tls.revoke_subject import Evidence, Subject
-from raftctl.deploy.state import CLUSTER_FILE
-from raftctl.output.rights import grants
-from raftnode.cli_common.advice import Advice, raftctl
-from raftnode.config.values import rfc3339
-from raftnode.wire.identity import CLIENT, Caller, Identity
-from raftnode.wire.revocations import by_serial
+from raftctl.commands.tls.issued import check_holder, holders_report, issue, say_whose, write_certificates
+from raftctl.commands.tls.revoke_target import Home, choose_target, find_home, prefer_admin
+from raftctl.commands.tls.revoking import finish, make_revocation
+from raftctl.deploy.tls_places import learn_revocations
+from raftctl.pki.evidence import Evidence, by_serials, has_expired
+from raftnode.wire.identity import CLIENT, Identity
 from raftnode.wire.rights import includes
-from raftnode.wire.tls import Certificate
-lazy from raftctl.commands.tls.revoke_target import Home, Link, choose_target, find_home, prefer_admin
-lazy from raftctl.commands.tls.revoking import revoke_everywhere, revoke_offline
 lazy from raftctl.pki.directory import Pki
 
 
-def wider_certificates(pki: Pki, identity: Identity) -> list[Certificate]:
-    """Return the certificates that must be revoked before a client has no more than these rights."""
-    wider = [found for found in _certificates_of(pki, identity.name) if not includes(identity, found.identity)]
-    current = pki.current.get(identity.name)
-    widens = current is not None and includes(identity, current.identity) and not includes(current.identity, identity)
-    # access.toml does not show whether the nodes have a revocation. So a repetition asks them, but a widening need not.
-    return [] if widens and all(map(pki.is_revoked, wider)) else wider
-
-
-def _certificates_of(pki: Pki, name: str) -> list[Certificate]:
-    """Return a client's certificates that have not expired. The current one may come from another program."""
-    known = {found.serial: found for found in (*pki.issued, *pki.current.values())}
-    own = (found for found in known.values() if (found.identity.kind, found.identity.name) == (CLIENT, name))
-    return [found for found in own if found.not_after > time.time()]
-
-
-def narrow(ctx: CommandContext, pki: Pki, identity: Identity, days: int, wider: Sequence[Certificate]) -> None:
-    """Give a client a certificate with these rights, and revoke the `wider` ones. Raises CommandError."""
-    order = _Narrowing(ctx, pki, identity, days, wider)
-    check_holder(ctx, pki, identity, pki.current.get(identity.name))
-    if ctx.option("offline"):
-        revoke_offline(ctx, Home(pki, None), order)
-    else:
-        home = find_home(ctx, ctx.option("cluster_file"), ctx.option("pki"), needs_pki=True)._replace(pki=pki)
-        choose_target(ctx, home, installs=False)
-        prefer_admin(ctx, pki, order.revocations)
-        revoke_everywhere(ctx, home, order)
+def replace_rights(ctx: CommandContext, pki: Pki, identity: Identity, days: int) -> None:
+    """Give a client a certificate with these rights, and end its wider credentials. Raises CommandError."""
+    name, cluster_file, offline = identity.name, ctx.option("cluster_file"), ctx.option("offline")
+    check_holder(ctx, pki, identity, pki.current.get(name))
+    wider = _wider(identity, Evidence(pki))
+    # Only the nodes know of a colleague's renewal, but certificates are also made before a cluster runs.
+    silence = "" if wider else learn_revocations(ctx, pki, cluster_file)
+    if not wider and (offline or silence or not ctx.names_endpoints):
+        if not offline:
+            why = silence or "no node was named"
+            ctx.output.warn(f"warning: only {pki.directory} was checked for wider credentials of {name}: {why}")
+        issue(ctx, pki, [(identity, days)], cluster_file, silence="")
+        return
+    home = Home(pki, None)
+    if not offline:
+        home = find_home(ctx, cluster_file, ctx.option("pki"), needs_pki=True)._replace(pki=pki)
+        choose_target(ctx, home)
+        prefer_admin(ctx, pki, wider)
+    write = cache(partial(write_certificates, ctx, pki, [(identity, days)], {}))
+    outcome = make_revocation(ctx, home, partial(_wider, identity), write)
+    is_dry = ctx.option("dry_run")
+    lines = [f"{'would revoke' if is_dry else 'revoking'} the older {outcome.describe(each)}" for each in outcome.ended]
+    changes = bool(outcome.new or write().new)
+    ctx.output.emit(holders_report(ctx, pki, write(), changes=changes, also="\n".join(lines), **outcome.fields))
+    if not is_dry:
+        say_whose(ctx, name, pki.directory / name)
+    finish(ctx, outcome, ctx.command_line(offline=False))
     # A damaged record may be that of a wider certificate.
     if damage := pki.damage():
         raise damage
 
 
-class _Narrowing:
-    """The `Order` that replaces a client's certificate."""
-
-    def __init__(
-        self, ctx: CommandContext, pki: Pki, identity: Identity, days: int, wider: Sequence[Certificate]
-    ) -> None:
-        self._ctx, self._pki, self._identity, self._days, self._wider = ctx, pki, identity, days, wider
-        self.revocations = frozenset(by_serial(found.serial) for found in wider)
-        self._issued: Issued | None = None
-
-    def subject(self, pki: Pki | None, evidence: Evidence, link: Link | None) -> Subject:
-        self._pki.learn(evidence.shared)
-        return Subject(self.revocations)
-
-    def begin(self) -> None:
-        self._issued = self._issued or write_certificates(self._ctx, self._pki, [(self._identity, self._days)], {})
-
-    def report(self, state: str, *, changes: bool, new: Collection[str], fields: Mapping[str, Any]) -> None:
-        ctx, name, issued = self._ctx, self._identity.name, self._issued
-        assert issued is not None, "`begin()` comes first"
-        lines = []
-        for found in self._wider:
-            older = f"the older certificate {found.serial} ({grants(found.identity)})"
-            lines.append(f"{older} {state}" if state else f"would revoke {older}")
-        changes = changes or bool(issued.new)
-        ctx.output.emit(holders_report(ctx, self._pki, issued, changes=changes, also="\n".join(lines), **fields))
-        if state:
-            say_whose(ctx, name, self._pki.directory / name)
-
-    def again(self, pki: Pki | None, subject: Subject, **changes: Any) -> Advice:
-        """One serial number is enough, because `tls revoke` also shares the others in the CA's file."""
-        options = ["--install"] if changes.get("install_") else []
-        if (cluster_file := self._ctx.option("cluster_file")) != CLUSTER_FILE:
-            options += ["-f", cluster_file]
-        return raftctl("tls revoke", self._wider[-1].serial, *options, *self._pki.option)
-
-
-def say_what_still_works(ctx: CommandContext, pki: Pki, identity: Identity) -> None:
-    """Name a client's older certificates and its tokens, which the new certificate does not end."""
-    current = pki.current[identity.name]
-    for found in _certificates_of(pki, identity.name):
-        if found.serial != current.serial and pki.is_usable(found):
-            until = rfc3339(found.not_after)[:10]
-            works = f"an older certificate ({grants(found.identity)}) still works until {until}; to revoke it now: "
-            ctx.note(works + raftctl("tls revoke", found.serial, *pki.option))
-    for token in pki.access.tokens:
-        is_live = token.ends_at is None or token.ends_at > time.time()
-        is_wider = token.identity.name == identity.name and not includes(identity, token.identity)
-        if is_wider and is_live and not pki.revokes(Caller(token.identity, serial=token.serial)):
-            works = f"warning: a token of {identity.name} ({grants(token.identity)}) has more rights; to revoke it: "
-            ctx.note(works + raftctl("tls revoke", token.serial, *pki.option))
+def _wider(identity: Identity, evidence: Evidence) -> frozenset[str]:
+    """Return the revocations that leave a client no more than these rights."""
+    assert evidence.pki is not None, "it issues the new certificate"
+    own = (each for each in evidence.named(identity.name) if each.identity.kind == CLIENT)
+    wider = [each for each in own if not includes(identity, each.identity)]
+    current = evidence.pki.current.get(identity.name)
+    widens = current is not None and includes(identity, current.identity) and not includes(current.identity, identity)
+    # A repetition waits for the nodes' confirmations again, but a widening need not.
+    if all(map(has_expired, wider)) or (widens and not any(map(evidence.works, wider))):
+        return frozenset()
+    # The expired ones count too, because an outdated copy of the CA's directory could renew them.
+    return by_serials(wider)

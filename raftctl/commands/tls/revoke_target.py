@@ -21,7 +21,6 @@ from raftctl.cluster.view import Member, View
 from raftctl.commands.tls.issued import find_pki
 from raftctl.deploy.state import CLUSTER_FILE, load_state
 from raftctl.deploy.tls_places import (
-    FORWARDS,
     deployed_file,
     find_cluster_file,
     forward_endpoints,
@@ -90,7 +89,7 @@ def _file_beside(pki: Pki) -> str:
     return os.path.join(os.path.dirname(os.path.abspath(pki.directory)), CLUSTER_FILE)
 
 
-def choose_target(ctx: CommandContext, home: Home, *, installs: bool) -> None:
+def choose_target(ctx: CommandContext, home: Home) -> None:
     """Make the file's nodes the default endpoints, and an admin of the CA the default caller. Raises CommandError."""
     pki = home.pki
     if pki is None:
@@ -105,12 +104,18 @@ def choose_target(ctx: CommandContext, home: Home, *, installs: bool) -> None:
         raise UsageError(
             "it is not clear which nodes to ask",
             f"no context is current, and there is no cluster file beside {pki.directory}",
-            "name a node with -e; or only write the file: " + ctx.command_line(offline=True, install_=False),
+            "name a node with -e" + offline_advice(ctx, home),
         )
-    if credentials and not ctx.target.origin.file and (installs or not ctx.target.credentials):
+    if credentials and not ctx.target.origin.file and not ctx.target.credentials:
         ctx.use_credentials(credentials)
     if (own := own_caller(ctx, pki)) is not None:
         keep_access(ctx, pki, own, pki.access.revocations)
+
+
+def offline_advice(ctx: CommandContext, home: Home) -> str:
+    """Return the end of an advice for a command that cannot ask the nodes."""
+    where = home.pki.access_file if home.pki else "access.toml, on the machine that has the CA"
+    return "" if ctx.option("from_file") else f"; or only write {where}: " + ctx.command_line(offline=True)
 
 
 def caller_of(ctx: CommandContext, cluster: Cluster) -> Caller:
@@ -181,8 +186,8 @@ class Link(NamedTuple):
 def connect(ctx: CommandContext, home: Home) -> Iterator[Link]:
     """Yield the cluster, which is that of `home`. Raises CommandError."""
     with ExitStack() as stack:
-        forwards = FORWARDS.get()
-        if forwards is None and home.pki and deployed_file(ctx):
+        forwards = None
+        if home.pki and deployed_file(ctx):
             forwards = stack.enter_context(Forwards(ctx.option("user") or ""))
             forwards.warn = ctx.note
         cluster = stack.enter_context(ctx.cluster())
@@ -195,6 +200,11 @@ def connect(ctx: CommandContext, home: Home) -> Iterator[Link]:
                 raise
             cluster = stack.enter_context(ctx.cluster(forward_endpoints(ctx, home.file, forwards)))
             view = forwards.whole_view(cluster, fetch)
+            # The gateways' recent clients are evidence too.
+            for member in view.members:
+                if member.status and (address := gateway_address(view.gateway_urls.get(member.id, ""))):
+                    forwards.reach([address], parse_address(member.address)[0])
+            cluster.deadline = Deadline(ctx.timeout)
         _check_tls(ctx, view)
         check_home(ctx, home, view)
         yield Link(cluster, view, partial(_is_stopped, forwards) if forwards else None)

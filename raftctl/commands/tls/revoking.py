@@ -1,17 +1,15 @@
 """The steps of a revocation, for `tls revoke` and `tls client --replace`.
 
-Every check comes first, including the nodes' dry run, so a refusal changes nothing. Then pki/access.toml is written,
-and only then are the nodes told. After an interruption, the next run carries the file's revocations over.
+Every check comes first, including the nodes' dry run, so a refusal changes nothing. Then the members get the
+revocations, and pki/access.toml gets a copy of their list.
 """
 
-from collections.abc import Collection, Mapping
-from functools import partial
-from typing import Any, NamedTuple, Protocol
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
 
 from raftctl.cli.context import CommandContext
-from raftctl.cluster.gateway_probe import ask_gateways
-from raftctl.cluster.revocations import Lack, Spread, Survey, carry_over, spread, survey, try_out
-from raftctl.commands.tls.revoke_subject import Evidence, Subject
+from raftctl.cluster.revocations import ASK_S, Lack, Spread, Survey, spread, survey, try_out
+from raftctl.cluster.traffic import read_gateways, read_nodes
 from raftctl.commands.tls.revoke_target import (
     TO_TLS,
     Home,
@@ -20,286 +18,163 @@ from raftctl.commands.tls.revoke_target import (
     connect,
     home_of_credentials,
     keep_access,
+    offline_advice,
 )
-from raftctl.deploy.tls_install import install, install_options
-from raftnode.cli_common.advice import Advice, advise, join, raftctl
-from raftnode.cli_common.errors import (
-    CommandError,
-    NotAllowedError,
-    RefusedError,
-    UnknownOutcomeError,
-    Unreachable,
-)
+from raftctl.output.rights import grants
+from raftctl.pki.evidence import Evidence
+from raftnode.cli_common.advice import Advice
+from raftnode.cli_common.errors import CommandError, NotAllowedError, UnknownOutcomeError, Unreachable
 from raftnode.cli_common.text import name_list
 from raftnode.client.deadline import Deadline
-from raftnode.wire.gateway import GATEWAY_SUFFIX
-from raftnode.wire.revocations import by_name, by_serial, key_and_value, subject_of, summary_of
-lazy from raftctl.pki.directory import Pki
+from raftnode.wire.counted import counted
+from raftnode.wire.identity import Caller
+from raftnode.wire.revocations import key_and_value
+
+Choice = Callable[[Evidence], frozenset[str]]
+"""Returns what to revoke. It may be called twice. If it raises CommandError, nothing is changed."""
 
 
-class Order(Protocol):
-    """What a command revokes, and how it reports that."""
+class Outcome(NamedTuple):
+    """A revocation that was made, or would be."""
 
-    def subject(self, pki: Pki | None, evidence: Evidence, link: Link | None) -> Subject:
-        """Return what to revoke. Raises CommandError, and nothing is changed."""
-
-    def begin(self) -> None:
-        """Make the command's other changes. Every check has passed, and nothing is revoked yet."""
-
-    def report(self, state: str, *, changes: bool, new: Collection[str], fields: Mapping[str, Any]) -> None:
-        """Print the result. `state`, such as "is revoked", is empty in a dry run. `fields` are for JSON."""
-
-    def again(self, pki: Pki | None, subject: Subject, **changes: Any) -> Advice:
-        """Return the `tls revoke` that repeats the revocation, with these values of its options."""
-
-
-def revoke_everywhere(ctx: CommandContext, home: Home, order: Order) -> None:
-    """Revoke in the CA's file, and on all nodes and gateways. Call `choose_target()` first. Raises CommandError."""
-    install_, dry_run = ctx.option("install_"), ctx.option("dry_run")
-    try:
-        # The second turn has other credentials.
-        while not _revoke_at_nodes(ctx, home, order):
-            pass
-    except (Unreachable, NotAllowedError) as error:
-        if home.pki is None or not (isinstance(error, Unreachable) or error.code == "E_TLS_PLAIN"):
-            raise
-        if not install_ and (dry_run or not isinstance(error, Unreachable)):
-            error.what += ", so nothing was revoked"
-            if error.code == "E_TLS_PLAIN":
-                error.next_step = TO_TLS
-            error.next_step += f"; or only write {home.pki.access_file}: " + ctx.command_line(offline=True)
-            raise
-        subject = revoke_offline(ctx, home, order)
-        if not install_:
-            raise UnknownOutcomeError(
-                "no node has the revocation, so nothing is in effect yet",
-                f"{error.what}: {error.why}",
-                error.next_step + "; then repeat: " + order.again(home.pki, subject),
-                code="E_NOT_COPIED",
-            ) from error
-        if not dry_run:
-            install(ctx, home.pki, ctx.option("cluster_file"), files=home.pki.access_file.name)
-
-
-def revoke_offline(ctx: CommandContext, home: Home, order: Order) -> Subject:
-    """Write only the CA's file. The nodes' checks follow when its revocations are carried over."""
-    pki = home.pki
-    assert pki is not None, "`find_home()` has checked that"
-    subject = order.subject(pki, Evidence(pki), None)
-    server = pki.current.get(subject.server)
-    if server and by_serial(server.serial) in subject.revocations and subject.server not in pki.gateways:
-        if not ctx.option("offline") and home.file and home.file.node(subject.server):
-            raise _lockout(ctx, pki, subject.server, {server.serial})
-        locks_out = f"warning: if {subject.server} is a member, a copy of this file locks it out; first renew it"
-        ctx.output.warn(ctx.render(advise(locks_out, "tls renew", subject.server, *pki.option)))
-    new = subject.revocations - pki.access.revocations
-    order.begin()
-    if not ctx.option("dry_run"):
-        pki.add_revocations(new)
-    _report(ctx, order, pki, f"is revoked in {pki.access_file}", new, changes=bool(new))
-    if ctx.option("offline") and not ctx.option("dry_run"):
-        again = order.again(pki, subject, offline=False)
-        ctx.note("nothing is in effect yet; copy that file to each node and gateway, or tell the nodes: " + again)
-    _finish(ctx, pki, subject)
-    return subject
-
-
-class _Plan(NamedTuple):
-    """What the nodes have accepted in a dry run."""
-
-    subject: Subject
-    carried: frozenset[str]
-    """The other revocations of the CA's file that the shared list lacks."""
-    skipped: Mapping[str, str]
-    """Those that would lock out a member or its gateway, each with that holder."""
+    evidence: Evidence
+    """From before the revocation."""
+    revocations: frozenset[str]
+    new: frozenset[str]
+    """Those that the members' list or the CA's file lacked."""
+    result: Spread | None = None
+    """None: the nodes were not told."""
 
     @property
-    def revocations(self) -> frozenset[str]:
-        return self.subject.revocations | self.carried
+    def state(self) -> str:
+        """The end of a sentence, such as "is revoked"."""
+        if self.evidence.found is None and self.evidence.pki is not None:
+            return f"is revoked in {self.evidence.pki.access_file}"
+        return "is not yet revoked everywhere" if self.result and self.result.missing else "is revoked"
+
+    @property
+    def ended(self) -> list[Caller]:
+        """The known credentials that have worked until now."""
+        return list(filter(self.evidence.works, self.evidence.matching(self.revocations)))
+
+    def describe(self, credential: Caller) -> str:
+        """Return a text such as "certificate 7EAC04F1 (reader) of billing, with 2 open connections"."""
+        text = f"{credential.by} {credential.serial} ({grants(credential.identity)}) of {credential.identity.name}"
+        count = self._connections(credential)
+        return text if count is None else f"{text}, with {counted(count, 'open connection')}"
+
+    def _connections(self, credential: Caller) -> int | None:
+        return None if self.evidence.found is None else self.evidence.connections[credential.serial]
+
+    @property
+    def fields(self) -> dict[str, Any]:
+        """The outcome as JSON."""
+        fields: dict[str, Any] = {
+            "file": str(self.evidence.pki.access_file) if self.evidence.pki else None,
+            "revoked": [dict([key_and_value(revocation)]) for revocation in sorted(self.new)],
+            "credentials": [
+                {"name": each.identity.name, "by": each.by, "serial": each.serial, "may": grants(each.identity)}
+                | {"connections": self._connections(each)}
+                for each in self.ended
+            ],
+        }
+        if self.result is not None:
+            fields |= {"nodes": _servers(self.result.nodes), "gateways": _servers(self.result.gateways)}
+        return fields
 
 
-def _revoke_at_nodes(ctx: CommandContext, home: Home, order: Order) -> bool:
-    """Revoke it on the nodes. Return False if nothing was done, because the command has changed its credentials."""
-    with connect(ctx, home) as link:
-        pki = home.pki or (None if home.file else home_of_credentials(ctx, link.view).pki)
-        found = survey(link.cluster, link.view)
-        own = caller_of(ctx, link.cluster)
-        evidence = Evidence(pki, found, own)
-        subject = order.subject(pki, evidence, link)
-        if member := evidence.locked_out(subject):
-            raise _lockout(ctx, pki, member, evidence.present[member], evidence.earlier(member))
-        others = pki.access.revocations - subject.revocations if pki else frozenset()
-        plan = _Plan(subject, *carry_over(found, others, evidence.present))
-        if keep_access(ctx, pki, own, plan.revocations | found.shared):
-            return False
-        plan = _tried_out(ctx, link, found, plan)
-        _describe(ctx, pki, plan)
-        new = subject.revocations - (found.shared & pki.access.revocations if pki else found.shared)
-        fields = {"carried_over": _records(plan.carried), "skipped": _skipped_records(plan.skipped)}
-        order.begin()
-        if ctx.option("dry_run"):
-            _report(ctx, order, pki, "", new, changes=bool(new or plan.carried), **fields)
-            return True
-        if pki is not None:
-            pki.add_revocations(subject.revocations)
-        result, with_file, failure = _put_in_force(ctx, link, found, pki, plan)
-    state = "is not yet revoked everywhere" if result.missing else "is revoked"
-    for kind, lacks in (("nodes", result.nodes), ("gateways", result.gateways)):
-        fields[kind] = [_server_record(name, lack, with_file) for name, lack in lacks.items()]
-    _report(ctx, order, pki, state, new, changes=bool(new or plan.carried), **fields)
-    if not result.missing:
-        ctx.note(f"in effect on {name_list([*result.nodes, *result.gateways])}")
-    if subject.server in evidence.present and subject.server not in evidence.members:
-        _note_gateway(ctx, subject, evidence.present[subject.server])
-    _finish(ctx, pki, subject)
-    if failure is not None:
-        raise failure
-    if result.missing:
-        raise _not_everywhere(result, order.again(pki, subject))
-    return True
+def _servers(lacks: Mapping[str, Lack | None]) -> list[dict[str, Any]]:
+    return [{"name": name, "in_effect": lack is None, "reason": lack} for name, lack in lacks.items()]
 
 
-def _lockout(
-    ctx: CommandContext, pki: Pki | None, member: str, present: Collection[str], earlier: Collection[str] = ()
-) -> RefusedError:
-    """Return the refusal of a member's certificate.
+def make_revocation(ctx: CommandContext, home: Home, choose: Choice, begin: Callable[[], object] = tuple) -> Outcome:
+    """Revoke on all nodes and gateways; with --offline, only in the CA's file. Raises CommandError.
 
-    The member's name does not revoke only the `earlier` ones, because a stolen present key would then seem revoked.
+    Unless that option is given, call `choose_target()` first. `begin` makes the command's other changes, when every
+    check has passed. Print the outcome, and then call `finish()`.
     """
-
-    def revoking(serials: Collection[str]) -> Advice:
-        return join("; ", (ctx.command_line(which=serial, dry_run=False) for serial in sorted(serials)))
-
-    if pki is None:
-        advice = advise("first renew it, on the machine that has the CA", "tls renew", member, "--install")
-    else:
-        advice = advise("first renew it", "tls renew", member, *install_options(ctx, pki))
-    advice += "; then revoke the old certificate: " + revoking(present or ["SERIAL"])
-    if earlier:
-        advice += "; its earlier certificates can be revoked now: " + revoking(earlier)
-    return RefusedError(
-        f"revoking the present certificate of {member} would lock a member out",
-        "the other nodes would refuse it at once, and that cannot be undone; nothing was revoked",
-        advice + advise("; or remove the member, which revokes them all", "member remove", member),
-    )
-
-
-def _tried_out(ctx: CommandContext, link: Link, found: Survey, plan: _Plan) -> _Plan:
-    """Return the plan that the nodes accept. The file's other revocations must not prevent the one that was asked."""
+    if ctx.option("offline"):
+        assert home.pki is not None, "`find_home()` has checked that"
+        evidence = Evidence(home.pki)
+        revocations = choose(evidence)
+        begin()
+        if not ctx.option("dry_run"):
+            home.pki.add_revocations(revocations)
+        return Outcome(evidence, revocations, revocations - evidence.revoked)
     try:
-        try_out(link.cluster, found, plan.revocations)
-    except RefusedError as error:
-        if not plan.carried:
-            raise
-        try_out(link.cluster, found, plan.subject.revocations)
-        ctx.output.warn(f"warning: the other revocations of access.toml are not shared: {error.what}: {error.why}")
-        return plan._replace(carried=frozenset())
-    return plan
+        # The second turn has other credentials.
+        while (outcome := _revoke_at_nodes(ctx, home, choose, begin)) is None:
+            pass
+    except (Unreachable, NotAllowedError) as error:
+        if isinstance(error, Unreachable) or error.code == "E_TLS_PLAIN":
+            error.what += ", so nothing was revoked"
+            first = error.next_step if isinstance(error, Unreachable) else TO_TLS
+            error.next_step = first + offline_advice(ctx, home)
+        raise
+    return outcome
 
 
-def _describe(ctx: CommandContext, pki: Pki | None, plan: _Plan) -> None:
-    """Name the revocations of the CA's file that are carried over, and those that are not."""
-    if pki is None:
-        return
-    if plan.carried and ctx.option("dry_run"):
-        listed = ", ".join(sorted(map(subject_of, plan.carried)))
-        ctx.note(f"would also share these revocations of {pki.access_file}: {listed}")
-    elif plan.carried:
-        ctx.note(f"also sharing these revocations of {pki.access_file}: {summary_of(plan.carried)}")
-    for revocation, holder in plan.skipped.items():
-        what = (
-            f"warning: {pki.access_file} revokes {subject_of(revocation)}, which {holder} uses, so that is not shared"
-        )
-        advice: str = f"{what}; delete its [[revoked]] section"
-        if revocation != by_name(holder):
-            advice = advise(f"{advice}, or renew it", "tls renew", holder, *install_options(ctx, pki))
-        ctx.output.warn(ctx.render(advice))
+def _revoke_at_nodes(ctx: CommandContext, home: Home, choose: Choice, begin: Callable[[], object]) -> Outcome | None:
+    """Return None if nothing was done, because the command has changed its credentials."""
+    with connect(ctx, home) as link:
+        cluster, view = link.cluster, link.view
+        pki = home.pki or (None if home.file else home_of_credentials(ctx, view).pki)
+        evidence, found, own = Evidence(pki), survey(cluster, view), caller_of(ctx, cluster)
+        clients = [*read_nodes(cluster, view.members, ASK_S), *read_gateways(cluster, view, view.members, ASK_S)]
+        evidence.add_nodes(found, clients, own)
+        if pki is not None:
+            pki.learn(found.shared)
+        revocations = choose(evidence)
+        if keep_access(ctx, pki, own, revocations | found.shared):
+            return None
+        try_out(cluster, found, revocations)
+        if evidence.gaps:
+            ctx.output.warn(f"warning: {unlisted_clients(evidence)}")
+        begin()
+        recorded = found.shared & pki.access.revocations if pki else found.shared
+        outcome = Outcome(evidence, revocations, revocations - recorded)
+        if ctx.option("dry_run"):
+            return outcome
+        result = _put_in_force(ctx, link, found, revocations) if revocations else None
+    try:
+        if pki is not None:
+            pki.add_revocations(found.shared | revocations)
+    except CommandError as error:
+        what = f"warning: the CA's access.toml may lack the revocation: {error.what}: {error.why}"
+        ctx.output.warn(ctx.render(f"{what}; after a repair, repeat: " + ctx.command_line()))
+    return outcome._replace(result=result)
 
 
-def _put_in_force(
-    ctx: CommandContext, link: Link, found: Survey, pki: Pki | None, plan: _Plan
-) -> tuple[Spread, dict[str, bool], CommandError | None]:
-    """Send the revocations, and wait. Return where they hold, who has the CA's file, and the error of --install."""
-    send = partial(spread, link.cluster, plan.revocations, found=found, is_stopped=link.is_stopped)
-    failure, is_installed = None, False
-    link.cluster.deadline = Deadline(ctx.timeout)
-    if pki is not None and ctx.option("install_"):
-        # Do not let ssh delay the revocation.
-        send(enough=lambda _: True)
-        try:
-            install(ctx, pki, ctx.option("cluster_file"), files=pki.access_file.name)
-            is_installed = True
-        except CommandError as error:
-            failure = error
-        link.cluster.deadline = Deadline(0 if failure else ctx.timeout)
-    elif awaited := [m.name for m in found.view.members if m.id in found.silent and m.status is None]:
+def unlisted_clients(evidence: Evidence) -> str:
+    """Return which nodes and gateways may have further credentials and connections."""
+    reasons = "; ".join(f"{server}: {reason}" for server, reason in evidence.gaps.items())
+    return f"the credentials of some recent clients are not known ({reasons})"
+
+
+def _put_in_force(ctx: CommandContext, link: Link, found: Survey, revocations: frozenset[str]) -> Spread:
+    """Send the revocations, and wait for the confirmations."""
+    members = found.view.members
+    if awaited := [m.name for m in members if m.id in found.silent and m.status is None]:
         ctx.note(f"waiting up to {ctx.timeout:g} s for {name_list(awaited)}")
-    result = send()
-    if optional := [
-        m.name for m in found.view.members if m.status and m.status.tls and m.status.tls.mode == "optional"
-    ]:
+    if optional := [m.name for m in members if m.status and m.status.tls and m.status.tls.mode == "optional"]:
         ctx.output.warn(f"warning: callers without TLS are admitted by {', '.join(optional)}, without authentication")
-    if pki is None:
-        return result, {}, failure
-    with_file = dict.fromkeys((*result.nodes, *result.gateways), True) if is_installed else _with_file(link, pki)
-    return result, with_file, failure
+    link.cluster.deadline = Deadline(ctx.timeout)
+    return spread(link.cluster, revocations, found=found, is_stopped=link.is_stopped)
 
 
-def _with_file(link: Link, pki: Pki) -> dict[str, bool]:
-    """Return whether each node and gateway that answers uses the CA's present access.toml."""
-    digests = {m.name: m.status.tls.access for m in link.view.members if m.status and m.status.tls}
-    for gateway in ask_gateways(link.view, link.cluster.authorities):
-        if gateway.access is not None:
-            digests[gateway.member + GATEWAY_SUFFIX] = gateway.access
-    return {name: digest == pki.access.digest for name, digest in digests.items()}
-
-
-def _not_everywhere(result: Spread, again: Advice) -> UnknownOutcomeError:
-    is_spreading = any(lack is None for lack in result.nodes.values())
-    spreads = "the others get it as soon as they reach a member that has it" if is_spreading else "correct that"
-    return UnknownOutcomeError(
-        f"the revocation may not be in effect on {name_list(result.missing)}",
-        result.why_missing,
-        f"{spreads}; check again: " + again,
-        code="E_NOT_COPIED",
-    )
-
-
-def _note_gateway(ctx: CommandContext, subject: Subject, present: Collection[str]) -> None:
-    if not subject.revocations.isdisjoint(map(by_serial, present)):
-        renew = raftctl("tls gateway", subject.server.removesuffix(GATEWAY_SUFFIX), "--install")
-        ctx.note(f"the nodes refuse {subject.server} until it has a new certificate" + ctx.at_authority(renew))
-
-
-def _finish(ctx: CommandContext, pki: Pki | None, subject: Subject) -> None:
-    """Say what the revocation of a server's certificate leaves open. Raises CommandError if one may be missing."""
-    if subject.server:
-        ctx.note("if the key was stolen, clients still trust it: see AFTER A STOLEN NODE KEY in raft-operations(7)")
-    if subject.is_by_name and pki is not None and (damage := pki.damage()):
-        raise damage
-
-
-def _report(
-    ctx: CommandContext,
-    order: Order,
-    pki: Pki | None,
-    state: str,
-    new: Collection[str],
-    *,
-    changes: bool,
-    **fields: Any,
-) -> None:
-    fields = {"file": str(pki.access_file) if pki else None, "revoked": _records(new), **fields}
-    order.report("" if ctx.option("dry_run") else state, changes=changes, new=new, fields=fields)
-
-
-def _records(revocations: Collection[str]) -> list[dict[str, Any]]:
-    return [dict([key_and_value(revocation)]) for revocation in sorted(revocations)]
-
-
-def _skipped_records(skipped: Mapping[str, str]) -> list[dict[str, Any]]:
-    return [dict([key_and_value(revocation)], holder=holder) for revocation, holder in skipped.items()]
-
-
-def _server_record(name: str, lack: Lack | None, with_file: Mapping[str, bool]) -> dict[str, Any]:
-    return {"name": name, "in_effect": lack is None, "reason": lack, "has_file": with_file.get(name)}
+def finish(ctx: CommandContext, outcome: Outcome, again: Advice) -> None:
+    """Say where the revocation is in effect. Raises UnknownOutcomeError. `again` repeats it at the nodes."""
+    if ctx.option("offline") and not ctx.option("dry_run"):
+        ctx.note("nothing is in effect yet; copy that file to each node and gateway, or tell the nodes: " + again)
+    if (result := outcome.result) is None:
+        return
+    if result.missing:
+        is_spreading = any(lack is None for lack in result.nodes.values())
+        spreads = "the others get it as soon as they reach a member that has it" if is_spreading else "correct that"
+        raise UnknownOutcomeError(
+            f"the revocation may not be in effect on {name_list(result.missing)}",
+            result.why_missing,
+            f"{spreads}; check again: " + again,
+            code="E_NOT_COPIED",
+        )
+    ctx.note(f"in effect on {name_list([*result.nodes, *result.gateways])}")

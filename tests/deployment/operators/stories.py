@@ -133,10 +133,7 @@ class Stories:
 
     def revoke(self) -> None:
         directory, name = self.author(), self.any_client()
-        if self.chance(0.5):
-            self.act(directory, f"tls revoke {name} --install --timeout 2s", **self.faults(interrupted=0.15))
-            return
-        self.team.tls(directory, f"revoke {name} --offline")
+        self.team.tls(directory, f"revoke {name} {self.random.choice(('--timeout 2s', '--offline'))}")
         if self.chance(0.3):
             self.team.deploy(directory, f"--adopt 127.0.0.{self.any_node()[1]}")
         self.act(directory, "", **self.faults(interrupted=0.15))
@@ -335,7 +332,8 @@ class Stories:
         directory = self.anyone()
         if twist == "stale":
             self.team.copy(self.latest, directory := self.other)
-            self.act(self.latest, f"tls revoke {self.any_client()} --install --timeout 2s")
+            self.team.tls(self.latest, f"revoke {self.any_client()} --timeout 2s")
+            self.act(self.latest, "")
         self.wipe_and_restore(directory, self.faults(FOUNDING, clock=0.2))
         if twist == "twice":
             self.wipe_and_restore(self.latest, {"clock": self.random.choice(CLOCKS[:3])})

@@ -37,16 +37,17 @@ def test_one_that_has_it_in_its_file_does_not_lack_it():
 
 
 @pytest.mark.parametrize(
-    ("nodes", "authority", "late", "command"),
+    ("nodes", "authority", "late", "what"),
     [
-        ([holder([], file(A, B))] * 3, file(A, B), (), "share them with all members: raftctl tls revoke a"),
-        ([holder([], file(A, B))] * 3, file(A), (), "share each with all members: raftctl tls revoke b"),
-        ([HAS] * 3, file(A, B), ("n1", "n2", "n3"), "share it with all members: raftctl tls revoke b"),
-        ([LACKS, holder([], file(A)), LACKS], None, ("n1", "n3"), "share it with all members: raftctl tls revoke a"),
+        ([holder([], file(A, B))] * 3, file(A, B), (), "them"),
+        ([holder([], file(A, B))] * 3, file(A), (), "them"),
+        ([HAS] * 3, file(A, B), ("n1", "n2", "n3"), "it"),
+        ([LACKS, holder([], file(A)), LACKS], None, ("n1", "n3"), "it"),
     ],
     ids=["after an upgrade", "the CA's file is old", "after --offline", "a local override"],
 )
-def test_revocations_that_are_only_in_files_get_the_command_that_shares_them(nodes, authority, late, command):
+def test_revocations_that_are_only_in_files_get_the_command_that_shares_them(nodes, authority, late, what):
+    command = f"share {what} with all members: raftctl tls revoke --from-file"
     (problem,) = access_problems(*examined(*nodes, authority=authority))
     assert (problem.code, problem.members, problem.remedy) == ("revocations.unshared", late, command)
 

@@ -22,7 +22,7 @@ def test_the_local_node_uses_a_renewed_certificate(cli: Cli, tmp_path: Path, mon
         done = cli("tls renew --all --install", *file)
         assert done.code == 0, done.err
         assert Credentials(tls).certificate.serial != old
-        assert cli("tls revoke n1 --install", *file).code == 6
+        assert cli("tls revoke n1", *file).code == 6
     finally:
         cli("cluster down", *file)
     assert cli("tls node n1 --install --timeout 1s", *file).error == "E_NOT_COPIED"

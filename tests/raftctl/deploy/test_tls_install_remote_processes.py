@@ -66,9 +66,7 @@ def is_installed(node: int) -> bool:
     return own == issued
 
 
-@pytest.mark.parametrize(
-    "words", ["renew n1 n2 n3", "revoke 0123456789", "token ci --role reader", "init --rotate trust"]
-)
+@pytest.mark.parametrize("words", ["renew n1 n2 n3", "token ci --role reader", "init --rotate trust"])
 def test_every_node_gets_its_files(cli: Cli, nodes: FakeCluster, words: str) -> None:
     done = cli(f"tls {words} --install --user deploy")
     assert done.code == 0, done.err
@@ -88,7 +86,7 @@ def gateway(cli: Cli, nodes: FakeCluster, tmp_path: Path, monkeypatch: pytest.Mo
     return Path("gateway/tls")
 
 
-@pytest.mark.parametrize("words", ["renew --all", "revoke 0123456789", "token ci --role reader", "init --rotate trust"])
+@pytest.mark.parametrize("words", ["renew --all", "token ci --role reader", "init --rotate trust"])
 def test_a_gateway_gets_its_files_like_a_node(cli: Cli, gateway: Path, words: str) -> None:
     def files(directory: Path) -> dict[str, bytes]:
         return {file.name: file.read_bytes() for file in directory.iterdir()}
@@ -101,7 +99,8 @@ def test_a_gateway_gets_its_files_like_a_node(cli: Cli, gateway: Path, words: st
 
 
 def test_a_revoked_gateway_gets_no_files_until_it_is_renewed(cli: Cli, gateway: Path) -> None:
-    assert cli("tls revoke n1-gateway --install").code == 0
+    assert cli("tls revoke n1-gateway --offline").code == 0
+    assert cli("tls token ci --role reader --install").code == 0
     assert not (gateway / "access.toml").exists()
     assert cli("tls gateway n1 --install").code == 0
     assert (gateway / "access.toml").exists()
@@ -110,8 +109,8 @@ def test_a_revoked_gateway_gets_no_files_until_it_is_renewed(cli: Cli, gateway: 
 def test_the_gateway_of_a_removed_node_is_to_be_revoked(cli: Cli, nodes: FakeCluster, gateway: Path) -> None:
     """The advice was to install its files again, which failed in the same way."""
     assert cli("tls gateway n4 --host etcd.test").code == 0
-    done = cli("tls revoke 0123456789 --install")
-    assert done.advice == ["--credentials pki/admin tls revoke n4-gateway --install --pki pki"]
+    done = cli("tls token ci --role reader --install")
+    assert done.advice == ["--credentials pki/admin tls revoke n4-gateway --pki pki"]
     assert cli(done.advice[0]).code == 0
 
 
@@ -136,7 +135,7 @@ def test_a_key_never_goes_into_another_nodes_directory(cli: Cli, nodes: FakeClus
     assert list(map(is_installed, nodes.nodes)) == [True, False, True]
 
 
-@pytest.mark.parametrize("words", ["revoke 0123456789", "token ci --role reader", "node n1", "renew n2"])
+@pytest.mark.parametrize("words", ["token ci --role reader", "node n1", "renew n2"])
 def test_an_earlier_revocation_of_members_is_not_installed(cli: Cli, nodes: FakeCluster, words: str) -> None:
     for name in ("n2", "n3"):
         assert cli(f"tls revoke {name} --offline").code == 0
@@ -162,16 +161,16 @@ def test_a_node_that_keeps_its_old_files_is_an_error(cli: Cli, nodes: FakeCluste
 
 
 def test_nodes_without_tls_get_their_files_for_later(cli: Cli, nodes: FakeCluster) -> None:
-    """But a revocation has no effect there."""
+    """But a token has no effect there."""
     with FakeCluster() as plain:
         plain.details.update(nodes.details)
         done = cli("tls renew n1 --install -e", plain.endpoints)
         assert (done.code, is_installed(1), "TLS is off on n1" in done.err) == (0, True, True), done.err
-        assert cli("tls revoke 0123456789 --install -e", plain.endpoints).error == "E_NOT_COPIED"
+        assert cli("tls token ci --role reader --install -e", plain.endpoints).error == "E_NOT_COPIED"
 
 
 def test_a_dry_run_reaches_no_machine(cli: Cli, nodes: FakeCluster) -> None:
-    for words in ("renew n1", "node n1", "revoke 0123456789", "token ci --role reader", "init --rotate trust"):
+    for words in ("renew n1", "node n1", "token ci --role reader", "init --rotate trust"):
         assert cli(f"tls {words} --install --dry-run").code == 0
     assert not Path("logins").exists()
 

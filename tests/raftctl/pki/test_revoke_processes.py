@@ -3,8 +3,12 @@
 import shlex
 import shutil
 import signal
+import ssl
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPSConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -103,7 +107,7 @@ def test_no_certificate_is_kept_that_only_the_cluster_has_revoked(cli: Cli, thre
     shutil.copytree("c/pki/boss", "boss")
     elsewhere = f"-e {three} --credentials boss"
     follow(cli, f"member remove n3 --yes --keep-certificate {elsewhere}", "cluster down c --node n3")
-    for which in ("n3", serial("anna"), "billing --unknown", "admin"):
+    for which in ("n3", f"{serial('anna')} --unknown", "billing --unknown", "admin"):
         follow(cli, f"tls revoke {which} {elsewhere}")
     assert in_file() == set()
     assert "left out, because they were revoked: admin, anna, billing, n3" in cli("tls renew --all --dry-run -f c").err
@@ -142,18 +146,17 @@ def test_revocations_in_files_are_shared_except_that_of_a_member(cli: Cli, one: 
         cli, "tls client anna --role reader -f c", "tls revoke billing --offline -f c", "tls revoke n1 --offline -f c"
     )
     assert admits(cli, "c/pki/billing")
-    dry = cli("tls revoke anna -f c --dry-run -o json").json
-    assert (dry["carried_over"], dry["skipped"]) == ([{"name": "billing"}], [{"serial": serial("n1"), "holder": "n1"}])
-    assert (admits(cli, "c/pki/billing"), admits(cli, "c/pki/anna"), "name:anna" in in_file()) == (True, True, False)
-    done = cli("tls revoke anna -f c")
+    follow(cli, "tls revoke anna -f c", "tls revoke --from-file -f c --dry-run")
+    assert (admits(cli, "c/pki/billing"), admits(cli, "c/pki/anna")) == (True, False)
+    done = cli("tls revoke --from-file -f c")
     assert (done.code, admits(cli, "c/pki/billing"), admits(cli, "c/data/n1/tls")) == (0, False, True)
     follow(cli, *advised(done))
-    assert cli("tls revoke anna -f c -o json").json["skipped"] == []
+    assert cli("tls revoke --from-file -f c -o json").json["skipped"] == []
 
     Path("c/data/n1/tls/access.toml").write_text(render_revocations(["name:local", "serial:1A"]))
     send_signal("c/data/n1", signal.SIGHUP)
-    for which in ("local", "1A"):
-        wait_until(lambda which=which: cli(f"tls revoke {which}").code == 0)
+    wait_until(lambda: "tls revoke --from-file" in cli("status").err)
+    follow(cli, "tls revoke --from-file")
     assert {"name:local", "serial:1A"} <= in_file()
 
 
@@ -166,12 +169,11 @@ def test_a_typo_revokes_nothing(cli: Cli, one: str) -> None:
     for which in ("", "a b", right[:4] + "..!", "client/billing"):
         assert cli("tls revoke --unknown -f c", which).error == "E_USAGE", which
     assert in_file() == set()
-    assert "this serial number is not known" in cli("tls revoke 0123456789 -f c").err
 
 
 def test_a_full_list_refuses_and_leaves_the_file_as_it_was(cli: Cli, one: str) -> None:
     Pki("c/pki").add_revocations(f"name:old{number}" for number in range(REVOCATIONS_MAX - 1))
-    follow(cli, "tls revoke last --unknown -f c")
+    follow(cli, "tls revoke --from-file -f c", "tls revoke last --unknown -f c")
     refused = cli("tls revoke billing -f c")
     assert (refused.error, "name:billing" in in_file()) == ("E_REFUSED", False)
     assert "--offline" in refused.err
@@ -208,17 +210,16 @@ def test_a_drill_never_revokes_in_production(cli: Cli, monkeypatch: pytest.Monke
         )
 
 
-def test_without_a_node_only_the_file_is_written(cli: Cli, one: str) -> None:
+def test_without_a_node_only_offline_writes_the_file(cli: Cli, one: str) -> None:
     follow(cli, "cluster down c")
-    assert (cli("tls revoke n1 -f c").code, cli("tls revoke billing -f c --dry-run").code, in_file()) == (6, 4, set())
     done = cli("tls revoke billing -f c")
-    assert (done.code, "nothing is in effect yet" in done.err, in_file()) == (7, True, {"name:billing"})
-    offline = cli("tls revoke billing -f c --offline")
-    assert (offline.code, "nothing is in effect yet" in offline.err) == (0, True)
-    assert cli("tls revoke billing -f c --install --timeout 1s").error == "E_NOT_COPIED"
+    assert (done.code, "nothing was revoked" in done.err, in_file()) == (4, True, set())
+    offline = cli(advised(done)[-1])
+    assert (offline.code, "nothing is in effect yet" in offline.err, in_file()) == (0, True, {"name:billing"})
+    shutil.copy("c/pki/access.toml", "c/data/n1/tls")
     follow(cli, "cluster up c")
     assert not admits(cli, "c/pki/billing")
-    follow(cli, advised(done)[-1], *advised(offline))
+    follow(cli, *advised(offline))
 
 
 def test_a_frozen_gateway_counts_and_a_stopped_one_does_not(cli: Cli) -> None:
@@ -276,7 +277,7 @@ def test_the_last_resort_ends_a_wrong_revocation(cli: Cli, one: str) -> None:
     follow(cli, "tls client anna --role reader -f c", "tls revoke billing", "tls revoke anna", "cluster down c")
     Path("c/data/n1/revoked.json").unlink()
     Path("c/pki/access.toml").write_text(render_revocations(["name:anna"]))
-    follow(cli, "cluster up c", "tls revoke anna")
+    follow(cli, "cluster up c", "tls revoke --from-file")
     assert (admits(cli, "c/pki/billing"), admits(cli, "c/pki/anna")) == (True, False)
 
 
@@ -318,3 +319,27 @@ def test_a_node_that_removes_itself_blames_no_gateway_and_vouches_for_nobody(cli
         removed_first = ",".join(reversed(endpoints.split(",")))
         asked = cli(f"whoami --credentials c/pki/n3-gateway -e {removed_first} --timeout 5s")
         assert (asked.out, "the certificate of n3-gateway was revoked" in asked.err) == ("", True)
+
+
+def test_the_local_commands_use_another_admin_after_a_revocation_without_pki(cli: Cli, one: str) -> None:
+    follow(cli, "tls client boss --role admin -f c")
+    shutil.copytree("c/pki/boss", "boss")
+    follow(cli, f"tls revoke admin -e {one} --credentials boss", "cluster restart c --yes", "cluster down c")
+    follow(cli, "cluster up c")
+    assert in_file() == set()
+
+
+def test_a_narrowing_ends_a_colleagues_renewal_that_only_a_gateway_has_seen(cli: Cli) -> None:
+    with running(cli, "c", 1, gateways=True):
+        shutil.copytree("c/pki", "copy/pki")
+        follow(cli, "tls renew billing --pki copy/pki")
+        context = ssl.create_default_context(cafile="c/pki/ca.crt")
+        context.load_cert_chain("copy/pki/billing/client.crt", "copy/pki/billing/client.key")
+        url = urlsplit(Path("c/gateways/n1/url").read_text().strip())
+        with closing(HTTPSConnection(url.hostname, url.port, context=context)) as connection:
+            connection.request("POST", "/v3/kv/range", '{"key": "aw=="}')
+            assert connection.getresponse().status == 200
+            done = cli("tls client billing --read public/ --replace -f c -o json").json
+        ended = {each["serial"]: each["connections"] for each in done["credentials"]}
+        assert ended[Credentials("copy/pki/billing").certificate.serial] == 1
+        assert not admits(cli, "copy/pki/billing")

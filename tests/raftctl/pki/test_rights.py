@@ -4,13 +4,14 @@ import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from raftctl.commands.tls.status import issued_report
 from raftctl.pki.directory import Pki
 from raftnode.wire import client as wire
-from raftnode.wire.identity import CLIENT, Identity
+from raftnode.wire.identity import CLIENT, Caller, Identity
 from raftnode.wire.revocations import by_name, by_serial
 from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli, use_terminal
@@ -208,7 +209,7 @@ def test_every_older_certificate_of_the_name_counts_and_the_dry_run_shows_them(c
 def test_an_expired_certificate_needs_no_revocation(cli: Cli, pki: Pki, monkeypatch: pytest.MonkeyPatch) -> None:
     issue(cli, "--role admin --days 1", "pki")
     later = time.time() + 2 * 86400
-    monkeypatch.setattr("raftctl.commands.tls.narrowing.time.time", lambda: later)
+    monkeypatch.setattr("time.time", lambda: later)
     assert (
         cli("tls client bob --read a --replace --dry-run").out == "changed: false  would issue certificates for bob\n"
     )
@@ -239,11 +240,10 @@ def test_a_failed_check_replaces_and_revokes_nothing(cli: Cli, demo: ScriptedDem
 
 
 @pytest.mark.parametrize("way", ["advice", "repetition"])
-@pytest.mark.parametrize("down", [{3}, {1, 2, 3}])
-def test_a_missing_confirmation_gives_7_until_it_comes(cli: Cli, demo: ScriptedDemo, down: set[int], way: str) -> None:
+def test_a_missing_confirmation_gives_7_until_it_comes(cli: Cli, demo: ScriptedDemo, way: str) -> None:
     older = {issue(cli, "--role writer"), issue(cli, "--role admin --replace")}
-    demo.nodes.interfere = lambda node, _: HANG_UP if node in down else None
-    demo.nodes.unsaved = down
+    demo.nodes.interfere = lambda node, _: HANG_UP if node == 3 else None
+    demo.nodes.unsaved = {3}
     done = cli(f"{NARROW} --timeout 500ms")
     assert (done.code, done.error) == (7, "E_NOT_COPIED"), done.err
     new = Credentials("demo/pki/bob").certificate
@@ -299,14 +299,67 @@ def test_the_only_admin_is_narrowed_after_another_one_is_issued(cli: Cli, demo: 
     assert (Pki("demo/pki").admins, len(demo.nodes.shared)) == (["admin2"], 1)
 
 
-def test_a_wider_token_is_named_until_it_is_revoked(cli: Cli, demo: ScriptedDemo) -> None:
-    issue(cli, "--role admin")
+def test_a_wider_token_is_named_until_a_narrowing_revokes_it(cli: Cli, demo: ScriptedDemo) -> None:
+    issue(cli, "--read public/")
     for line in ("bob --role writer --file wide", "bob --read public/a --file narrow", "ci --role writer"):
         assert cli(f"tls token {line} -f demo").code == 0
-    done = cli(NARROW)
+    done = cli("tls client bob --read public/ -f demo")
     assert (done.err.count("warning: a token of"), "a token of bob (writer) has more rights" in done.err) == (1, True)
-    assert cli(done.advice[-1]).code == 0
-    assert "a token of" not in cli(NARROW).err
+    wide, done = Pki("demo/pki").access.tokens[0].serial, cli(NARROW)
+    assert (done.code, demo.nodes.shared, "a token of" in done.err) == (0, {by_serial(wide)}, False)
+    assert f"the older token {wide} (writer) of bob" in done.out
+
+
+def seen(demo, name, role, serial, by="certificate"):
+    """Let a client connect to n2."""
+    demo.nodes.traffic[2].join(Caller(Identity("demo", CLIENT, name, (role,)), by, serial), b"", b"", "10.0.0.31")
+
+
+@pytest.mark.parametrize("before", ["--role admin", "--read public/", "--read public/a", ""])
+def test_the_wider_credentials_of_the_recent_clients_are_revoked_too(cli, demo, before):
+    if before:
+        issue(cli, before)
+    for client in (("bob", "reader", "A1"), ("bob", "writer", "B2", "token"), ("anna", "admin", "C3")):
+        seen(demo, *client)
+    done = cli(NARROW)
+    assert (done.code, demo.nodes.shared & {"serial:A1", "serial:B2", "serial:C3"}) == (0, {"serial:A1", "serial:B2"})
+    assert "token B2 (writer) of bob, with 1 open connection" in done.out
+
+
+@pytest.mark.parametrize("asks", [False, True], ids=["no node is named", "no node answers"])
+def test_it_says_if_it_cannot_look_at_the_recent_clients(cli, demo, asks):
+    shutil.copytree("demo/pki", "lone/pki")
+    demo.nodes.interfere = lambda *_: HANG_UP
+    done = cli(f"tls client bob --read a --replace --timeout 500ms --pki {'demo' if asks else 'lone'}/pki")
+    assert (done.code, "was checked for wider credentials of bob: no node " in done.err) == (0, True), done.err
+
+
+def test_a_widening_needs_no_confirmation(cli, demo):
+    issue(cli, "--role admin")
+    issue(cli, "--read a --replace")
+    demo.nodes.unsaved = {3}
+    assert cli("tls client bob --role reader --replace -f demo").code == 0
+
+
+@pytest.mark.parametrize("line", ["renew bob", "renew --all", "client bob --read x --replace --keep-rights"])
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_an_outdated_copy_of_the_directory_does_not_undo_a_narrowing(cli, demo, monkeypatch, line, has_expired):
+    older = issue(cli, "--role admin --days 1")
+    shutil.copytree("demo", "copy")
+    assert cli("tls renew bob --days 9 -f demo").code == 0
+    later = time.time() + 2 * 86400 * has_expired
+    monkeypatch.setattr("raftctl.pki.evidence.time", SimpleNamespace(time=lambda: later))
+    assert cli(NARROW).code == 0
+    assert cli(f"tls {line} -f copy").error == ("E_REVOKED" if line == "renew bob" else "")
+    now = Credentials("copy/pki/bob").certificate
+    assert now.serial == older or now.identity.roles == ("reader",)
+
+
+def test_a_renewal_says_if_it_cannot_ask_the_nodes_for_revocations(cli, demo):
+    issue(cli, "--role admin")
+    assert "was checked" not in cli("tls renew bob -f demo").err
+    demo.nodes.interfere = lambda *_: HANG_UP
+    assert "was checked for a revocation of bob: no node" in cli("tls renew bob -f demo --timeout 500ms").err
 
 
 def test_a_damaged_record_is_reported_because_it_may_hide_a_wider_certificate(cli: Cli, demo: ScriptedDemo) -> None:
@@ -351,11 +404,13 @@ def test_the_list_says_that_revoked_and_expired_certificates_do_not_work(cli: Cl
         assert [items[serial]["until"][:10], state, serial] in [row[2:] for row in report.rows]
 
 
-def test_a_dry_run_that_reaches_no_node_advises_the_offline_one(cli: Cli, demo: ScriptedDemo) -> None:
+@pytest.mark.parametrize("dry_run", ["", "--dry-run"])
+def test_without_a_node_it_changes_nothing_and_advises_offline(cli: Cli, demo: ScriptedDemo, dry_run: str) -> None:
     older = issue(cli, "--role admin")
     demo.nodes.interfere = lambda *_: HANG_UP
     before = tree(Path("demo/pki"))
-    done = cli(f"{NARROW} --dry-run --timeout 500ms")
+    done = cli(f"{NARROW} {dry_run} --timeout 500ms")
+    assert (done.code, tree(Path("demo/pki"))) == (4, before)
     offline = cli(done.advice[-1])
-    assert (done.code, offline.code, offline.err) == (4, 0, "")
-    assert (older in offline.out, tree(Path("demo/pki"))) == (True, before)
+    assert (offline.code, older in offline.out, tree(Path("demo/pki")) == before) == (0, True, bool(dry_run))
+    assert bool(offline.err) != bool(dry_run)

@@ -474,7 +474,11 @@ def test_what_a_refusal_advises_gives_other_credentials(cli: Cli, pki: Path, tmp
     former = Credentials(pki / "anna").certificate
     cli("tls revoke --offline", former.serial, "--pki", str(pki))
     assert advised("anna") == advised("anna", DENIED_CERTIFICATE)
-    assert cli(advised("anna").removeprefix("raftctl "), "--pki", str(pki)).code == 0
+    refused = cli("tls renew anna --pki", str(pki))
+    assert (refused.error, Credentials(pki / "anna").certificate) == ("E_REVOKED", former)
+    assert refused.advice == [f"tls client anna --role ROLE --replace --pki {pki}"]
+    words = advised("anna").removeprefix("raftctl ").replace("ROLE", "reader")
+    assert cli(words, "--pki", str(pki)).code == 0
     assert not Pki(str(pki)).is_revoked(Credentials(pki / "anna").certificate)
     cli("tls revoke --offline", Credentials(pki / "anna").certificate.serial, "--pki", str(pki))
     assert cli("tls client anna --role reader -o json --pki", str(pki)).json["changed"]

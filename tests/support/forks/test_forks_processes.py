@@ -56,4 +56,5 @@ def test_a_command_of_a_script_has_its_output_and_exit_code():
         for more in ({}, {"PYTHONHASHSEED": "1"})
     )
     assert (forked.stdout, forked.stderr) == (real.stdout, real.stderr)
-    assert forked.stdout.startswith("3\nraftnode ") and "no context" in forked.stderr
+    assert forked.stdout.startswith("3\nraftnode ")
+    assert "no context" in forked.stderr
