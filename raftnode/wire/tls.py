@@ -15,12 +15,11 @@ decrypt it, so all tickets end when a node loads its files again.
 
 import math
 import os
-import re
 import ssl
 import struct
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from functools import cached_property
 from typing import Final, NamedTuple, cast
@@ -69,11 +68,14 @@ _UNRECOGNIZED_NAME: Final = bytes((21, 3, 3, 0, 2, 2, 112))
 _OTHER_FORMS: Final = {b"0\x82": "DER", b"0\x81": "DER", b"0w": "DER", b"\xff\xfe": "UTF-16", b"\xfe\xff": "UTF-16"}
 """The first bytes of files that are not PEM text."""
 
-_DATES: Final = re.compile(rb"\x30[\x1e\x20\x22]" + 2 * rb"(?:\x17\x0d(\d{12})|\x18\x0f(\d{14}))Z")
-"""In DER: when a certificate begins and ends, each as UTCTime or as GeneralizedTime (RFC 5280, section 4.1.2.5)."""
+_VERSION: Final = 0xA0
+_EXTENSIONS: Final = 0xA3
+_URI: Final = 0x86
+_UTC_TIME: Final = 0x17
+"""DER's tags for these parts of a certificate (RFC 5280, section 4.1)."""
 
-_URI_FOLLOWS: Final = re.compile(rb"\x86[\x81-\x83]?(.{1,3}?)(?=" + SCHEME.encode() + b")", re.DOTALL)
-"""In DER: the tag of a URI and its length, which has more than one byte where the first one says so."""
+_ALTERNATIVE_NAMES: Final = (0x06, b"\x55\x1d\x11")
+"""The object identifier of the extension subjectAltName, 2.5.29.17."""
 
 _PIECE_BYTES: Final = 16 * 1024
 """The most data that one record holds."""
@@ -546,14 +548,15 @@ class Credentials:
     def owner(self) -> Identity | None:
         """The owner named in this side's own certificate; None without one. Raises CredentialsError.
 
-        This only searches the file for the first URI: `certificate` has more, but takes ten times as long.
+        This reads only the first URI from the file. `certificate` has more, but its handshake would make a command
+        6% slower, and importing `cryptography` 47%.
         """
         if self.is_anonymous:
             return None
-        uris = _uris(self._der)
+        uris = _der_uris(self._der)
         if len(uris) != 1:
             raise CredentialsError(f"{self._certificate} has {len(uris)} {SCHEME} URIs instead of one")
-        uri = uris[0].decode("ascii", "replace")
+        uri = uris[0]
         try:
             return parse_identity(uri)
         except ValueError as error:
@@ -562,11 +565,10 @@ class Credentials:
     @cached_property
     def dates(self) -> Certificate | None:
         """This side's own certificate with only its dates, read from the file as `owner` is; None without one."""
-        found = None if self.is_anonymous else _DATES.search(self._der)
-        if found is None:
+        if self.is_anonymous:
             return None
         try:
-            begins, ends = (_der_seconds(text) for text in found.groups() if text is not None)
+            begins, ends = _der_dates(self._der)
         except ValueError:
             return None  # A date such as February 30: the nodes judge it.
         return Certificate((), "", "", begins, ends, max(self.dialing.authorities_end.values(), default=math.inf))
@@ -575,10 +577,10 @@ class Credentials:
     def _der(self) -> bytes:
         """This side's own certificate, as DER. It is the one with a raft:// URI, and need not be the first."""
         try:
-            found = list(map(ssl.PEM_cert_to_DER_cert, _certificates_in(self._certificate)))
+            found = list(map(ssl.PEM_cert_to_DER_cert, _certificates_in(self._certificate))) or [b""]
+            return next(filter(_der_uris, found), found[0])
         except ValueError as error:
-            raise CredentialsError(f"{self._certificate} is not a PEM file: {error}") from error
-        return next(filter(_uris, found), b"".join(found[:1]))
+            raise CredentialsError(f"{self._certificate} is not a PEM file of certificates: {error}") from error
 
     def _context(self, protocol: ssl._SSLMethod, trusted: str = "") -> Context:
         """Return a new context. `trusted`: a file of trusted certificates to use in place of the authorities'."""
@@ -598,11 +600,6 @@ class Credentials:
         if not self.is_anonymous:
             _load_pair(context, self._certificate, self._key)
         return context
-
-
-def _uris(der: bytes) -> list[bytes]:
-    """Return the URIs in a certificate that name its owner."""
-    return [der[m.end() : m.end() + int.from_bytes(m[1])] for m in _URI_FOLLOWS.finditer(der)]
 
 
 def _record_end(data: bytes, start: int) -> int:
@@ -686,10 +683,61 @@ def _seconds(text: str) -> float:
         raise ValueError(f"{text!r} is not a valid date") from None
 
 
-def _der_seconds(digits: bytes) -> float:
-    """Parse YYMMDDhhmmss or YYYYMMDDhhmmss as UTC. Raises ValueError."""
-    if len(digits) == 12:
+def _der_elements(der: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the tag and the content of each element, without descending into it. Raises ValueError."""
+    at = 0
+    while at < len(der):
+        tag, length = der[at : at + 2]
+        at += 2
+        if length & 0x80:
+            # The other bits count the bytes that hold the length.
+            start, at = at, at + (length & 0x7F)
+            length = int.from_bytes(der[start:at])
+        if at + length > len(der):
+            raise ValueError("an element of its DER is cut off")
+        yield tag, der[at : at + length]
+        at += length
+
+
+def _der_first(der: bytes) -> bytes:
+    """Return the content of the first element. Raises ValueError."""
+    for _, content in _der_elements(der):
+        return content
+    raise ValueError("an element of its DER is missing")
+
+
+def _der_fields(der: bytes) -> list[tuple[int, bytes]]:
+    """Return the signed fields of a certificate, beginning with the serial number. Raises ValueError."""
+    return [field for field in _der_elements(_der_first(_der_first(der))) if field[0] != _VERSION]
+
+
+def _der_uris(der: bytes) -> list[str]:
+    """Return the URIs in a certificate that name its owner. Raises ValueError."""
+    extensions = dict(_der_fields(der)).get(_EXTENSIONS)
+    if extensions is None:
+        return []
+    for _, extension in _der_elements(_der_first(extensions)):
+        identifier, *_critical, (_, value) = _der_elements(extension)
+        if identifier == _ALTERNATIVE_NAMES:
+            uris = [name.decode("ascii", "replace") for tag, name in _der_elements(_der_first(value)) if tag == _URI]
+            return [uri for uri in uris if uri.startswith(SCHEME)]
+    return []
+
+
+def _der_dates(der: bytes) -> tuple[float, float]:
+    """Return when a certificate begins and ends. Raises ValueError."""
+    _serial, _algorithm, _issuer, (_, validity), *_others = _der_fields(der)
+    begins, ends = _der_elements(validity)
+    return _der_seconds(*begins), _der_seconds(*ends)
+
+
+def _der_seconds(tag: int, text: bytes) -> float:
+    """Parse YYMMDDhhmmssZ or YYYYMMDDhhmmssZ. Raises ValueError."""
+    digits = text.removesuffix(b"Z")
+    if tag == _UTC_TIME:
         digits = (b"20" if digits < b"50" else b"19") + digits
+    if len(digits) != 14 or not digits.isdigit():
+        raise ValueError("a date has an unusual form")
     month, day, hour, minute, second = (int(digits[at : at + 2]) for at in range(4, 14, 2))
     return datetime(int(digits[:4]), month, day, hour, minute, second, tzinfo=UTC).timestamp()
 

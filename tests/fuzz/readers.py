@@ -125,7 +125,7 @@ READERS = {
     "raftnode.wire.files:decode_text": "node.toml",
     "raftnode.wire.files:load_toml": "node.toml",
     "raftnode.wire.files:read_limited": "node.toml",
-    "raftnode.wire.tls:Credentials.owner": "client.crt",
+    "raftnode.wire.tls:_der_uris": "a certificate's DER",
     "raftnode.wire.tls:_read": "ca.crt",
     "raftctl.bundle.format:from_json": "a bundle's files, sealed",
     "raftctl.bundle.format:read_json": "a bundle's files, sealed",

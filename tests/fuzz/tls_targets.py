@@ -2,15 +2,19 @@
 
 import contextlib
 import shutil
+import ssl
+import warnings
 from collections.abc import Callable
 from pathlib import Path
+
+from cryptography import x509
 
 from raftctl.local.credentials import load_credentials
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.access_file import AccessList
 from raftnode.config.settings import SettingsError
 from raftnode.wire.identity import Identity, parse_identity
-from raftnode.wire.tls import Credentials, CredentialsError, TlsError, TlsStream
+from raftnode.wire.tls import Credentials, CredentialsError, TlsError, TlsStream, _der_dates, _der_uris
 from tests.fuzz.target import Target
 from tests.support.certificates import authority, trust
 
@@ -79,6 +83,7 @@ def tls_targets(directory: Path) -> list[Target]:
         Target("access.toml", [ACCESS], _access(directory / "access.toml")),
         Target("ca.crt", [(directory / "n1" / "ca.crt").read_bytes()], load_authorities),
         Target("client.crt", [(copy / "client.crt").read_bytes()], load_certificate),
+        Target("a certificate's DER", [ssl.PEM_cert_to_DER_cert((copy / "client.crt").read_text())], _walk),
         Target("a token's file", [b"c2VjcmV0\n"], load_token),
     ]
 
@@ -89,6 +94,31 @@ def _receive(stream: TlsStream, data: bytes) -> None:
         for start in range(0, len(data), 100):
             assert stream.receive(data[start : start + 100]) == b""
             stream.data_to_send()
+
+
+def _walk(der: bytes) -> None:
+    """Only ValueError is raised, and a certificate that `cryptography` can read gives the same result."""
+    try:
+        found = _der_uris(der), _der_dates(der)
+    except ValueError:
+        found = None
+    try:
+        with warnings.catch_warnings(action="ignore"):
+            certificate = x509.load_der_x509_certificate(der)
+            names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        dates = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
+    except (
+        ValueError,
+        x509.InvalidVersion,
+        x509.ExtensionNotFound,
+        x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+    ):
+        return
+    uris = [
+        uri.encode().decode("ascii", "replace") for uri in names.get_values_for_type(x509.UniformResourceIdentifier)
+    ]
+    assert found == ([uri for uri in uris if uri.startswith("raft://")], dates)
 
 
 def _parse(data: bytes) -> None:
