@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable
 from pathlib import Path
 
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.denials import unusable_credentials
 from raftnode.cli_common.errors import CommandError, InternalError, NotFound
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -11,7 +12,7 @@ from raftnode.config.settings import NodeSettings
 from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.daemon.network.listener import check_free, check_ports, listen_addresses, listen_problem
 from raftnode.daemon.tls.files import TlsFiles, is_inherited
-from raftnode.daemon.tls.security import OFF, Security
+from raftnode.daemon.tls.security import OFF, Security, is_revoked
 from raftnode.provisioning.format import data_dir_problem
 from raftnode.provisioning.lost_data import LostData, PeerRecord, no_data_advice
 from raftnode.provisioning.peer_query import ask_nodes, caller_for, check_new_directory
@@ -24,9 +25,19 @@ from raftnode.storage.guard import LATE_VOLUME, DataDirLost, DataDirTaken
 from raftnode.storage.revocation_file import REPAIR_ADVICE, RevocationsDamaged, read_revocations
 
 
-def check_security(data_path: Path, settings: NodeSettings) -> None:
-    """Raise the same CommandError as `run_node()` if the node could not start because of its address or TLS."""
-    asyncio.run(_check_security(data_path, settings))
+def check_security(data_path: Path, settings: NodeSettings) -> str:
+    """Raise the same CommandError as `run_node()` if the node could not start because of its address or TLS.
+
+    Return a warning if it would start with a revoked certificate, or "".
+    """
+    _, security = asyncio.run(_check_security(data_path, settings))
+    if security.credentials is None:
+        return ""
+    own = security.credentials.certificate
+    if not is_revoked(own, security.access, check_revocations(str(data_path))):
+        return ""
+    reason = f"the certificate {own.serial} in {security.credentials.directory} is revoked; "
+    return reason + advise("replace it before the next start", "tls renew", own.identity.name)
 
 
 def check_start(data_path: Path, settings: NodeSettings) -> None:
@@ -36,13 +47,14 @@ def check_start(data_path: Path, settings: NodeSettings) -> None:
     """
 
     async def check() -> None:
-        await check_free(await _check_security(data_path, settings), settings.http_listen)
+        listen, _ = await _check_security(data_path, settings)
+        await check_free(listen, settings.http_listen)
 
     asyncio.run(check())
 
 
-async def _check_security(data_path: Path, settings: NodeSettings) -> str:
-    """Return where the node listens. Raises CommandError."""
+async def _check_security(data_path: Path, settings: NodeSettings) -> tuple[str, Security]:
+    """Return where the node listens, and what it would load. Raises CommandError."""
     try:
         identity, overrides = read_identity(data_path), read_overrides(str(data_path))
     except DataDirError as error:
@@ -51,20 +63,20 @@ async def _check_security(data_path: Path, settings: NodeSettings) -> str:
     listen = settings.listen or own_address(identity, overrides)
     recorded = recorded_tls_dir(data_path)
     files = TlsFiles(data_path, identity.cluster_name, identity.node_name, directory=recorded)
+    security = Security(files.cluster)
     if identity.machine is None:
         check_ports(listen, settings.http_listen)
-        await open_security(files, settings, listen)
+        security = await open_security(files, settings, listen)
     elif recorded is not None:
         # The program may give other settings than node.toml. The record shows that its node uses TLS.
-        files.load_credentials()
-        files.load_access()
-    return listen
+        security.credentials, security.access = files.load_credentials(), files.load_access()
+    return listen, security
 
 
-def check_revocations(data_path: str) -> None:
-    """Raise CommandError if the node cannot read its shared revocations."""
+def check_revocations(data_path: str) -> frozenset[str]:
+    """Return the node's shared revocations. Raises CommandError if it cannot read them."""
     try:
-        read_revocations(RealFilesystem(), data_path)
+        return frozenset(read_revocations(RealFilesystem(), data_path).revocations)
     except RevocationsDamaged as error:
         what = f"cannot use the data directory {data_path}"
         raise InternalError(what, str(error), REPAIR_ADVICE, code="E_DATA_DIR") from error

@@ -9,9 +9,11 @@ from unittest.mock import Mock
 import pytest
 
 from raftnode.config import access_file
+from raftnode.config.settings import NodeSettings
 from raftnode.daemon.tls import watch
 from raftnode.daemon.tls.watch import LOOKS_PER_CHECK
-from raftnode.wire.tls import Certificate, TlsError
+from raftnode.wire.revocations import by_serial
+from raftnode.wire.tls import Certificate, Credentials, TlsError
 from tests.daemon.tls_helpers import NODE, Running
 from tests.support import irregular
 from tests.support.certificates import DAY, Authority, authority
@@ -75,6 +77,30 @@ def test_a_certificate_that_is_not_valid_now_is_not_taken_up(node: Running) -> N
     assert node.look() == []
     node.now += DAY
     assert "tls.reloaded" in [type for type, _ in node.look()]
+
+
+@pytest.mark.parametrize("source", ["shared", "new file", "vanished file"])
+def test_a_revoked_certificate_is_not_taken_up(node: Running, tmp_path: Path, source: str) -> None:
+    """The other members would refuse the node. The revocations that come with it are in force all the same."""
+    before, new, file = node.serial, authority().issue(tmp_path / "new", NODE), node.files.directory / "access.toml"
+    serial = Credentials(new).certificate.serial
+    if source == "shared":
+        node.security.shared = frozenset({by_serial(serial)})
+    else:
+        file.write_text(access_file.render_revocations([by_serial(serial)]))
+    if source == "vanished file":
+        node.look()
+        file.unlink()
+    shutil.copytree(new, node.files.directory, dirs_exist_ok=True)
+    reasons = [data["reason"] for type, data in node.look(4) if type == "tls.reload_failed"]
+    reason = f"the new certificate {serial} is revoked, so {before} stays in use"
+    assert (node.serial, reasons.count(reason)) == (before, 1)
+    assert f"{reason}; replace it before the next restart: raftctl tls renew n1" in node.watch.failures
+    assert source == "shared" or by_serial(serial) in node.security.access.revocations
+    assert any(reason in each for each in watch.reload_failures(node.security, node.files, NodeSettings()))
+    authority().issue(node.files.directory, NODE)
+    node.look()
+    assert node.serial not in (before, serial)
 
 
 def test_files_that_could_not_be_read_for_a_while_are_taken_up(node: Running, monkeypatch: pytest.MonkeyPatch) -> None:

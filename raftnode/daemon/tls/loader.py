@@ -1,7 +1,7 @@
 """Loads changed TLS files into the `Security` of a running node or gateway.
 
 The credentials and access.toml are loaded separately, so that an unusable key does not hold back a revocation. What is
-unusable or has vanished stays in use as it was.
+unusable or has vanished stays in use as it was. A new certificate is unusable if the others would refuse it.
 """
 
 from collections.abc import Callable
@@ -9,7 +9,7 @@ from collections.abc import Callable
 from raftnode.cli_common.text import quote
 from raftnode.config.access_file import AccessList
 from raftnode.daemon.tls.files import CredentialFiles, UnusableFiles
-from raftnode.daemon.tls.security import Security
+from raftnode.daemon.tls.security import Security, is_revoked
 from raftnode.wire.tls import Credentials, TlsError
 
 
@@ -43,7 +43,8 @@ class Loader:
     def load(self) -> None:
         """Load the credentials and the access list, each if it is usable. TLS begins only with both."""
         self._taken = self._files.stamp
-        credentials, access = self._load_credentials(), self._load_access()
+        access = self._load_access()
+        credentials = self._load_credentials(self._security.access if access is None else access)
         old = self._security.credentials
         if old is None and (credentials is None or access is None):
             return
@@ -61,7 +62,7 @@ class Loader:
             self.failures[what] = kind, f"{reason}; {advice}"
             self._on_failure(reason)
 
-    def _load_credentials(self) -> Credentials | None:
+    def _load_credentials(self, access: AccessList) -> Credentials | None:
         old = self._security.credentials
         try:
             found = self._files.load_credentials()
@@ -73,6 +74,12 @@ class Loader:
         except TlsError as error:
             advice = f"if that clock is right, renew it: raftctl tls renew {quote(found.certificate.identity.name)}"
             self.failed("credentials", error.reason, advice, kind=error.code)
+            return None
+        new = found.certificate
+        if old is not None and new.serial != old.certificate.serial and is_revoked(new, access, self._security.shared):
+            reason = f"the new certificate {new.serial} is revoked, so {old.certificate.serial} stays in use"
+            advice = f"replace it before the next restart: raftctl tls renew {quote(new.identity.name)}"
+            self.failed("credentials", reason, advice)
             return None
         self.failures.pop("credentials", None)
         return found

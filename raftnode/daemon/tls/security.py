@@ -47,6 +47,12 @@ def ends_soon(caller: Caller, certificate: Certificate | None, now: float) -> bo
     return caller.until is not None and now > caller.until - SOON_S
 
 
+def is_revoked(certificate: Certificate, access: AccessList, shared: frozenset[str]) -> bool:
+    """Return whether access.toml or the members' list revokes a certificate."""
+    caller = Caller(certificate.identity, serial=certificate.serial)
+    return access.is_revoked(caller) or not shared.isdisjoint(revocations_of(caller))
+
+
 class _Ending(NamedTuple):
     caller: Caller
     ends_at: float

@@ -194,6 +194,7 @@ def reload_failures(in_force: Security, files: TlsFiles, settings: NodeSettings)
     """Return why a node with this security would refuse to load these files, each with advice. Nothing is changed."""
     trial = Security(files.cluster)
     trial.mode, trial.credentials, trial.access = in_force.mode, in_force.credentials, in_force.access
+    trial.shared = in_force.shared
     watch = TlsWatch(trial, files, _TrialListener(), time.time)
     watch.configure(settings, addresses=())
     return watch.failures
