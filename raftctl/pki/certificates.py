@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from raftnode.wire import pem
+from raftnode.wire.address import is_loopback
 from raftnode.wire.identity import BACKDATED_S, NODE, Identity, format_serial
 from raftnode.wire.tls import Certificate
 
@@ -61,8 +62,11 @@ class Signer:
     def issue(self, identity: Identity, days: int, *hosts: str) -> Pair:
         """Return a new certificate and key. It names `hosts`, and expires after `days` or with the CA.
 
-        A client with hosts is a gateway, and may also accept connections.
+        A client with hosts is a gateway, and may also accept connections. On loopback it also gets the name
+        `localhost`, which the clients for Node.js need.
         """
+        if identity.kind != NODE and "localhost" not in hosts and any(is_loopback(host.strip("[]")) for host in hosts):
+            hosts = (*hosts, "localhost")
         uris = [x509.UniformResourceIdentifier(uri) for uri in (identity.uri, identity.read_uri) if uri]
         names = [*uris, *(name for host in hosts for name in _host_names(host))]
         key = ec.generate_private_key(ec.SECP256R1())
@@ -172,14 +176,16 @@ def _describe(certificate: x509.Certificate) -> Certificate:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         uris = tuple(names.get_values_for_type(x509.UniformResourceIdentifier))
+        has_hosts = any(isinstance(name, x509.DNSName | x509.IPAddress) for name in names)
     except x509.ExtensionNotFound:
-        uris = ()
+        uris, has_hosts = (), False
     return Certificate(
         uris,
         ", ".join(str(part.value) for part in certificate.issuer),
         format_serial(certificate.serial_number),
         certificate.not_valid_before_utc.timestamp(),
         certificate.not_valid_after_utc.timestamp(),
+        has_hosts=has_hosts,
     )
 
 

@@ -120,6 +120,8 @@ class Certificate(NamedTuple):
     not_after: float
     authority_ends: float = math.inf
     """When the certificate of the trusted authority that vouches for it ends, if known."""
+    has_hosts: bool = False
+    """Whether it names a host or an IP address. Only this tells a gateway from a client with a gateway's name."""
 
     @property
     def ends(self) -> float:
@@ -666,6 +668,7 @@ def _certificate(found: ssl._PeerCertRetDictType | None) -> Certificate | None:
         serial=str(found["serialNumber"]),
         not_before=_seconds(str(found["notBefore"])),
         not_after=_seconds(str(found["notAfter"])),
+        has_hosts=any(kind in ("DNS", "IP Address") for kind, _ in names),
     )
 
 
