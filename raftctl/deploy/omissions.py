@@ -53,11 +53,14 @@ def _lacks_gateways(site: Site, record: Deployment, wishes: Wishes) -> bool:
 
 
 def _further_gateway_hosts(site: Site, record: Deployment) -> list[str]:
-    """Return the names, such as a load balancer's, that no gateway's certificate in pki/ has."""
+    """Return the names, such as a load balancer's, that no gateway's certificate in pki/ has.
+
+    `localhost` does not count, because each new certificate with a loopback address has it.
+    """
     own = {host for name in site.pki.gateways for host in site.pki.hosts_of(name)}
     places = (*record.state.members, *record.state.removed, *record.state.unstopped)
     machines = {certificate_host(place.host) for place in places}
-    return sorted(recorded_gateway_hosts(record) - own - machines)
+    return sorted(recorded_gateway_hosts(record) - own - machines - {"localhost"})
 
 
 def _missing_tokens(site: Site, record: Deployment) -> list[str]:

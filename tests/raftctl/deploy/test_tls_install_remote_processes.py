@@ -95,7 +95,7 @@ def test_a_gateway_gets_its_files_like_a_node(cli: Cli, gateway: Path, words: st
     done = cli(f"tls {words} --install")
     assert done.code == 0, done.err
     assert before != files(gateway) == files(Path("pki/n1-gateway"))
-    assert Pki("pki").hosts_of("n1-gateway") == ["127.0.0.1", "etcd.test"]
+    assert Pki("pki").hosts_of("n1-gateway") == ["127.0.0.1", "etcd.test", "localhost"]
 
 
 def test_a_revoked_gateway_gets_no_files_until_it_is_renewed(cli: Cli, gateway: Path) -> None:
