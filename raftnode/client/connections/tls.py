@@ -49,6 +49,7 @@ class TlsConfig:
         self.names_cluster = self._cluster != ""
         """Whether the client's own certificate names a cluster."""
         self._dates = self.credentials.dates
+        self._is_pinned = False
         self._members: dict[str, str] = {}
         self._members_index = 0
         self._first: tuple[str, str] | None = None
@@ -65,6 +66,10 @@ class TlsConfig:
         if self.credentials.is_anonymous and not self.token:
             self.token = read_token(self.credentials.directory, path)
 
+    def pin(self, credentials: Credentials) -> None:
+        """Use these credentials for new connections, and ignore later changes of the files."""
+        self.credentials, self._dates, self._is_pinned = credentials, credentials.dates, True
+
     def refresh(self) -> None:
         """Load the files again if they were replaced, because a client may outlive its first certificate.
 
@@ -72,7 +77,7 @@ class TlsConfig:
         """
         directory = self.credentials.directory
         stamp = _stamp(directory)
-        if stamp != self._stamp:
+        if stamp != self._stamp and not self._is_pinned:
             # While the files are being copied, they may not match. The next connection then tries again.
             with contextlib.suppress(CredentialsError):
                 found = Credentials(directory)
