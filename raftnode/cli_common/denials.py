@@ -7,6 +7,7 @@ from raftnode.cli_common.errors import NotAllowedError, UsageError
 from raftnode.wire.hello import (
     DENIED_CERTIFICATE,
     DENIED_NAME,
+    DENIED_NOT_MEMBER,
     DENIED_TOKEN_ENDED,
     DENIED_TOKEN_UNKNOWN,
     REJECT_DENIED,
@@ -126,6 +127,7 @@ def _denied_advice(cause: str, owner: str) -> str:
         DENIED_TOKEN_UNKNOWN: f"if the token is new, {copy}; if somebody removed it, ask why before you get a new one: "
         + token,
         DENIED_TOKEN_ENDED: "get a new token: " + token,
+        DENIED_NOT_MEMBER: "add that node first; an ordinary client needs a certificate without hosts: " + client,
     }
     if cause in by_cause:
         return by_cause[cause]

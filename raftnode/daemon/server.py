@@ -339,6 +339,11 @@ class Server(Process):
         self._runtime.security.shared = shared
         self.security_changed()
 
+    def enforce_members(self, names: frozenset[str]) -> None:
+        before, self._runtime.security.members = self._runtime.security.members, names
+        if before is not None and not before <= names:
+            self._runtime.security_changed()
+
     def revocations_in_file(self) -> frozenset[str]:
         return self._runtime.security.access.revocations
 

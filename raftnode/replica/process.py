@@ -44,6 +44,9 @@ class Process:
     def enforce_revocations(self, shared: frozenset[str]) -> None:
         """Refuse the callers that the members' list revokes from now on, and end their connections."""
 
+    def enforce_members(self, names: frozenset[str]) -> None:
+        """Refuse the gateways of all nodes but these from now on, and end their connections."""
+
     def revocations_in_file(self) -> frozenset[str]:
         """Return the revocations in the node's access.toml."""
         return frozenset()

@@ -12,6 +12,7 @@ from raftnode.replica.leadership.failure_detector import FailureDetector
 from raftnode.replica.leadership.leadership_transfer import BY_CONNECTIONS, BY_DISK, AutoTransfer, Transfers
 from raftnode.replica.membership.address_book import DRAINED_PRIORITY, member_context
 from raftnode.replica.membership.applied_config import AddressUpdater
+from raftnode.replica.membership.removals import Removals
 from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.reporting.events import EventValue
 from raftnode.replica.reporting.outages import FailoverTimer, QuorumWatch, WriteWatch
@@ -44,6 +45,7 @@ class Transitions(Component):
         write_watch: WriteWatch,
         stall_detector: StallDetector,
         spreading: Spreading,
+        removals: Removals,
     ) -> None:
         """`settings.priority` is this node's priority in elections while it is not drained."""
         super().__init__(context)
@@ -62,6 +64,7 @@ class Transitions(Component):
         self._write_watch = write_watch
         self._stall_detector = stall_detector
         self._spreading = spreading
+        self._removals = removals
         self._seen: tuple[NodeRole, int, NodeId | None] = (NodeRole.FOLLOWER, 0, None)
         self._configuration: Configuration | None = None
         self._elected_at = 0.0
@@ -148,6 +151,7 @@ class Transitions(Component):
         self._snapshots.members_changed()
         self._write_gate.members_changed()
         self._spreading.members_changed()
+        self._removals.members_changed()
         drained = member_context(self._configuration, self._node.node_id).drained
         if not self._address_book.shut_out:
             self._node.set_priority(DRAINED_PRIORITY if drained else self._priority)

@@ -7,8 +7,8 @@ A client that may read more than it may write has a second URI:
 
     raft-read://CLUSTER/client/NAME?prefix=PREFIX&prefix=PREFIX
 
-In PREFIX every byte but letters, digits and `-._~/:` is written as %XX. Nothing else in a certificate is looked at, and
-nothing is replicated: there is no list of users to bootstrap, to lose, or to need a quorum for.
+In PREFIX every byte but letters, digits and `-._~/:` is written as %XX. Nothing else in a certificate grants a right,
+and nothing is replicated: there is no list of users to bootstrap, to lose, or to need a quorum for.
 """
 
 import functools
@@ -116,6 +116,8 @@ class Caller(msgspec.Struct, frozen=True):
     """The token's SHA-256, in hexadecimal digits."""
     refusal: str = ""
     """Why nothing is allowed any more: it was revoked while connected."""
+    gateway_of: str = ""
+    """For a gateway's certificate, the name of its node."""
 
 
 NODE: Final = "node"

@@ -25,7 +25,10 @@ class Enforcing(Process):
     """Remembers what it was told to enforce."""
 
     def __init__(self):
-        self.enforced = None
+        self.enforced = self.members = None
+
+    def enforce_members(self, names):
+        self.members = names
 
     def enforce_revocations(self, shared):
         self.enforced = shared
@@ -426,3 +429,33 @@ def test_a_member_keeps_its_certificate_while_its_removal_may_be_rolled_back(rol
     cluster.network.cut(1, 2, 3)
     answer = revoke(join(cluster, "on-call", role), 1, serial_of(cluster, 3), wait_ms=0)
     assert (isinstance(answer, wire.Failed), listed(cluster, 1)) == (True, set())
+
+
+def test_only_a_committed_removal_shuts_out_a_gateway():
+    cluster, admin = secured()
+    admin.send(1, change(admin, remove(3)))
+    cluster.run_until(lambda: not cluster.replica(1).node.configuration.holds(3), 5, "the removal's entry")
+    cluster.kill(2)
+    cluster.run_for(0.1)
+    assert cluster.nodes[1].process.members == {"n1", "n2", "n3"}
+    cluster.restart(2)
+    cluster.run_for(5)
+    assert cluster.nodes[1].process.members == cluster.nodes[2].process.members == {"n1", "n2"}
+
+
+def test_a_removed_members_gateway_stays_shut_out_after_a_snapshot_and_a_restart():
+    cluster, admin = without_n3()
+    admin.ask(2, wire.TriggerSnapshot(admin.next_id()))
+    cluster.nodes[2].process = Enforcing()
+    restart(cluster, 2)
+    assert cluster.nodes[2].process.members == {"n1", "n2"}
+
+
+def test_a_node_that_joins_later_shuts_out_a_removed_members_gateway():
+    cluster, admin = without_n3()
+    cluster.kill(3)
+    cluster.take_in(admin, 1, 4)
+    cluster.nodes[4].process = Enforcing()
+    restart(cluster, 4)
+    cluster.run_for(2)
+    assert cluster.nodes[4].process.members == cluster.nodes[1].process.members == {"n1", "n2", "n4"}

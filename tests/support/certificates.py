@@ -53,6 +53,7 @@ class Authority:
         key: str = "ec",
         trusted: Sequence[Authority] | None = None,
         extensions: Sequence[x509.ExtensionType] = (),
+        hosts: Sequence[str] = (),
     ) -> Path:
         """Write a set of credentials that is valid from `begins_s` to `ends_s`, in seconds from now; return its place.
 
@@ -61,7 +62,7 @@ class Authority:
         directory.mkdir(parents=True, exist_ok=True)
         kind = "node" if uris and "/node/" in uris[0] else "client"
         private = new_key(key)
-        certificate = _sign(self, private, common_name, uris, begins_s, ends_s, extensions)
+        certificate = _sign(self, private, common_name, uris, begins_s, ends_s, extensions, hosts=hosts)
         chain = b"".join(c.public_bytes(serialization.Encoding.PEM) for c in (certificate, *self.chain))
         (directory / f"{kind}.crt").write_bytes(chain)
         (directory / f"{kind}.key").touch(0o600)
@@ -99,6 +100,7 @@ def _sign(
     extensions: Sequence[x509.ExtensionType] = (),
     *,
     is_authority: bool = False,
+    hosts: Sequence[str] = (),
 ) -> x509.Certificate:
     now = datetime.datetime.now(datetime.UTC)
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)] if name else [])
@@ -113,7 +115,7 @@ def _sign(
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
     )
     if uris:
-        names = x509.SubjectAlternativeName([x509.UniformResourceIdentifier(uri) for uri in uris])
+        names = x509.SubjectAlternativeName([*map(x509.UniformResourceIdentifier, uris), *map(x509.DNSName, hosts)])
         builder = builder.add_extension(names, critical=not name)
     for extension in extensions:
         builder = builder.add_extension(extension, critical=False)

@@ -11,9 +11,11 @@ from typing import Final, NamedTuple
 
 from raftnode.config.access_file import AccessList
 from raftnode.config.values import rfc3339
+from raftnode.wire.gateway import node_of_gateway
 from raftnode.wire.hello import (
     DENIED_CERTIFICATE,
     DENIED_NAME,
+    DENIED_NOT_MEMBER,
     DENIED_TOKEN_ENDED,
     DENIED_TOKEN_UNKNOWN,
     REJECT_BUSY,
@@ -76,6 +78,11 @@ class Security:
         self._shared: frozenset[str] = frozenset()
         self.revocation_status = self._compute_status()
         """The digests of the revocations and tokens in use."""
+        self.members: frozenset[str] | None = None
+        """The nodes whose gateways are admitted; None while the members are not known, and no data is served.
+
+        Only the present members count, so a node that never knew a removed member refuses its gateway too.
+        """
         self.trust = 0
         """Grows when an authority is no longer trusted. Callers that were identified before must connect again."""
         self.expired_peers: dict[str, float] = {}
@@ -154,11 +161,13 @@ class Security:
         `trust` is `self.trust` from the handshake that proved the certificate; None: it has not changed.
         """
         if certificate is not None:
+            identity = certificate.identity
             caller = Caller(
-                certificate.identity,
+                identity,
                 serial=certificate.serial,
                 until=certificate.ends,
                 trust=self.trust if trust is None else trust,
+                gateway_of=node_of_gateway(identity) if certificate.has_hosts else "",
             )
         elif token:
             found = self.access.find(token, self._cluster)
@@ -194,6 +203,9 @@ class Security:
             raise TlsError(REJECT_BUSY, "this node trusts other CAs now: connect again")
         if cause := self._revocation_cause(caller):
             raise TlsError(REJECT_DENIED, f"the {caller.by} of {identity} was revoked", cause=cause)
+        if caller.gateway_of and self.members is not None and caller.gateway_of not in self.members:
+            reason = f"the certificate of {identity} is a gateway's, and {caller.gateway_of} is not a member"
+            raise TlsError(REJECT_DENIED, reason, cause=DENIED_NOT_MEMBER)
         if identity.kind == NODE and self.access.names(identity.name):
             self.spared_nodes.add(identity.name)
         if caller.by == "token" and not self.access.has_token(caller):

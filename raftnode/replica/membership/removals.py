@@ -1,4 +1,4 @@
-"""Disconnects removed nodes. Stops this node from campaigning if it was removed itself or has lost its data.
+"""Disconnects removed nodes and their gateways. Stops this node from campaigning if it was removed or lost its data.
 
 A removed node gets no more entries, so it rarely learns from its log that it was removed. The members close its
 connections, and refuse new ones with the reason.
@@ -13,6 +13,8 @@ from typing import Final
 from raftnode.core.types import NodeId
 from raftnode.quoting import quote
 from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.membership.address_book import member_context
+from raftnode.replica.process import Process
 from raftnode.wire.hello import DENIED_CERTIFICATE, REJECT_DENIED, REJECT_INSTANCE, REJECT_REMOVED, Rejected, Welcome
 
 ADVICE: Final = (
@@ -32,8 +34,9 @@ REVOKED_SECONDS: Final = 5.0
 class Removals(Component):
     """Follows the committed removals, and the members' refusals of this node."""
 
-    def __init__(self, context: ReplicaContext) -> None:
+    def __init__(self, context: ReplicaContext, process: Process) -> None:
         super().__init__(context)
+        self._process = process
         self._patience = context.settings.election_timeout_min / 2
         """How many seconds a removed node stays connected. A removed leader hands over in this time."""
         self._timer = context.timers.timer(self._hang_up)
@@ -47,12 +50,25 @@ class Removals(Component):
 
     def committed(self, removed: Set[NodeId]) -> None:
         """Note that these nodes were removed."""
+        self.members_changed()
         if self._address_book.identity.node_id in removed:
             self._leave_timer.set(self._clock())
         elif removed:
             self._leaving |= removed
             self._untold |= removed
             self._timer.set(self._clock() + self._patience)
+
+    def members_changed(self) -> None:
+        """Admit a node's gateway from the node's addition until its removal is committed.
+
+        This node's own gateway is always admitted, because a node that joins may not have its addition yet.
+        """
+        node, names = self._node, {self._address_book.own_name, *self._address_book.members}
+        # Not the applied configuration: after a restart, it has removed members until the log is applied again.
+        if node.knows_configuration_at(node.commit_index):
+            committed = node.configuration_at(node.commit_index)
+            names.update(member_context(committed, member).name for member in committed.members())
+        self._process.enforce_members(frozenset(names))
 
     def is_expected(self, peer: NodeId, answer: Welcome | Rejected) -> bool:
         """Return whether this is the first refusal of `peer` since its removal, which tells it of the removal."""
