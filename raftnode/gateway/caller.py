@@ -29,6 +29,8 @@ class Caller(NamedTuple):
     count_refusal: Callable[[Limit], None] = lambda limit: None
     traffic: Traffic = Traffic()
     """Its row in `raftctl clients`. The default is in no table."""
+    is_gateway: bool = False
+    """Whether it has a gateway's certificate, which counts only while that gateway's node is a member."""
 
     def count_work(self, began: float, keys: float = math.inf) -> None:
         """Count the time since `began`, a `perf_counter()`, as this caller's work.

@@ -99,6 +99,8 @@ class Calls:
                 caller = connection.log_in(request.name, request.password)
             else:
                 caller = _ANYONE if call.is_public else connection.caller(token, traffic)
+            if caller.is_gateway:
+                await self._check_again(connection, token)
             response: m.Message = await call.handler(store, caller, request)
             if type(response) is m.LeaseGrantResponse:
                 connection.note_lease(response.TTL)
@@ -116,9 +118,10 @@ class Calls:
         """Yield the responses of a streaming call. Raises EtcdError."""
         try:
             with self.service.serving(needs_leader, call.only_reads) as store:
-                responses = call.handler(
-                    store, _ANYONE if call.is_public else connection.caller(token, traffic), requests
-                )
+                caller = _ANYONE if call.is_public else connection.caller(token, traffic)
+                if caller.is_gateway:
+                    await self._check_again(connection, token)
+                responses = call.handler(store, caller, requests)
                 async with aclosing(responses):
                     next_of = self.service.outage.interrupting if needs_leader else lambda each: anext(each, None)
                     while (response := await next_of(responses)) is not None:
@@ -129,6 +132,11 @@ class Calls:
             if error.text == no_leader().text and not (needs_leader and self.service.outage.has_begun):
                 raise unavailable() from error
             raise
+
+    async def _check_again(self, connection: Connection, token: str) -> None:
+        """Raise EtcdError if the node of a caller with a gateway's certificate has just been removed."""
+        await self.service.check_members()
+        connection.caller(token)
 
     async def drain(self) -> None:
         """Refuse new calls, and wait for the calls in progress, except streams and the waiters of locks."""

@@ -15,7 +15,7 @@ from raftnode.daemon.tls.security import REQUIRED
 from raftnode.gateway.as_json import from_json, json_pieces, to_json
 from raftnode.gateway.calls import CALLS, Call, Calls
 from raftnode.gateway.connection import Connection
-from raftnode.gateway.errors import Code, EtcdError, invalid, too_large
+from raftnode.gateway.errors import Code, EtcdError, gateway_refused, invalid, too_large
 from raftnode.gateway.limits import HEADER_BYTES_MAX, MEDIUM_RESPONSE_BYTES
 from raftnode.gateway.memory import Reservation
 from raftnode.gateway.messages import Message
@@ -177,6 +177,8 @@ class Http1:
 
     def _list_clients(self, token: str, query: str) -> None:
         connection, store = self._connection, self._calls.service.store
+        if self._calls.service.is_refused:
+            raise gateway_refused()
         caller = connection.caller(token)
         caller.require(Right.STATUS)
         if not caller.name and store.status.tls is not None and store.status.tls.mode == REQUIRED:

@@ -154,7 +154,7 @@ async def _open(service: Service, log: LogWriter) -> None:
     repeated = RepeatedLog(log, time.monotonic)
     while True:
         try:
-            await service.open()
+            await service.open(is_start=True)
             return
         except NotAllowed as error:
             # The text of the error has advice for programs, and that of its denial has none.

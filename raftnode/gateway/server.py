@@ -175,7 +175,7 @@ class Server:
         store = self._calls.service.store
         for name, value, meaning in (
             ("healthy", int(not store.problem()), "1 if /health answers 200, otherwise 0."),
-            ("denied", int(self._calls.service.was_denied), "1 if the nodes refuse its certificate, otherwise 0."),
+            ("denied", int(self._calls.service.is_refused), "1 if the nodes refuse its certificate, otherwise 0."),
             ("node_removed", int(store.is_removed), "1 if the gateway's node is no longer a member."),
             ("feature_level", LEASE_LEVEL, "The feature level that the gateway uses."),
             ("revision", store.mirror.revision, "The revision of the gateway's copy of the store."),

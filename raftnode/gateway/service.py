@@ -1,4 +1,11 @@
-"""Keeps a `Store` of the node's cluster current, and replaces it after a restore."""
+"""Keeps a `Store` of the node's cluster current, and replaces it after a restore.
+
+A gateway that the nodes refuse learns of no revocations, and its own stolen key may be among them. Two rules follow:
+
+- After a refusal, it serves nothing until it has fetched the leader's list.
+- The store's client shows a new certificate only after a list was fetched with it. Otherwise it could connect again
+  without ever seeing the refusal.
+"""
 
 import asyncio
 import time
@@ -6,14 +13,17 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, contextmanager, suppress
 from typing import Final
 
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import NotAllowedError
 from raftnode.client import AsyncClient, ClientError, NodeStatus, NotAllowed
+from raftnode.client.connections.tls import TlsConfig
 from raftnode.config.gateway_options import DEFAULTS, GatewayOptions
 from raftnode.gateway.errors import etcd_error, gateway_refused, no_leader, still_copying
 from raftnode.gateway.outage import Outage
 from raftnode.gateway.revocations import RevocationFollower
 from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire.client import GetStatus
-from raftnode.wire.gateway import member_key
+from raftnode.wire.gateway import GATEWAY_SUFFIX, member_key, node_of_gateway
 from raftnode.wire.tls import CredentialsError
 from raftnode.wire.traffic import GATEWAY_PROGRAM
 
@@ -24,6 +34,22 @@ PAUSE_S: Final = 1.0
 """If a check of the health is this late, the gateway itself has stood still."""
 RECOVERY_S: Final = 3.0
 """After its own pause, the gateway has this long to reach a leader before it reports an outage."""
+
+
+def _trust_of(client: AsyncClient) -> TlsConfig | None:
+    return client._store.dispatcher.network.guard.trust
+
+
+def _check_owner(client: AsyncClient, node: str) -> None:
+    """Raise NotAllowedError for the certificate of another node's gateway, which would end with that node."""
+    trust = _trust_of(client)
+    owner = None if trust is None else trust.credentials.owner
+    if owner is not None and node_of_gateway(owner) not in ("", node):
+        raise NotAllowedError(
+            "the certificate belongs to another node's gateway",
+            f"it is that of {owner}, and the gateway of {node} needs {node}{GATEWAY_SUFFIX}",
+            advise("check --node, or give --credentials the directory from", "tls gateway", node),
+        )
 
 
 class Service:
@@ -51,38 +77,69 @@ class Service:
         """The node's address in the list of members. It differs from `node` behind a forwarded port."""
         self.outage = Outage()
         self._is_healthy = True
-        self.was_denied = False
-        """Whether the nodes have refused the gateway's certificate at its last attempt."""
         self._checked_at = self._recovers_until = 0.0
 
-    async def open(self, unless: str = "") -> bool:
+    async def open(self, unless: str = "", *, is_start: bool = False) -> bool:
         """Register with the node's cluster, unless it has this id. Return whether `store` is new.
 
-        `run()` copies the keys. Raises ClientError or CredentialsError.
+        `run()` copies the keys. Raises ClientError or CredentialsError, and with `is_start` also NotAllowedError.
         """
         async with AsyncExitStack() as cleanup:
-            client = await cleanup.enter_async_context(self._new_client())
+            client = await cleanup.enter_async_context(self.new_client())
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
             if status.cluster_id == unless:
                 return False
+            if is_start:
+                _check_owner(client, status.node_name)
             self._member_address = status.address or self._node
             store = await Store.open(client, status, self._member(status, status.node_id), self._url, self.options)
             if self._revocations is not None:
                 # The gateway's own node may have missed some.
                 await self._revocations.fetch(client, client._store.dispatcher.leader or self._node)
+                self._revocations.tls.admit_gateways_of(status.members)
             self.store = store
             cleanup.pop_all()
         return True
 
-    def _new_client(self) -> AsyncClient:
+    def new_client(self) -> AsyncClient:
+        """Return a client with the credentials that the gateway has loaded. Raises CredentialsError."""
         client = self._connect()
         guard = client._store.dispatcher.network.guard
         guard.program = GATEWAY_PROGRAM
         # One gateway serves many clients, and each pause would delay them all.
         guard.outage.slows_retries = False
+        if self._revocations is not None and guard.trust is not None:
+            guard.trust.pin(self._revocations.tls.credentials)
         return client
 
-    def _members(self) -> tuple[str, set[str]]:
+    def on_fetched(self, client: AsyncClient) -> None:
+        """Let the store's client use the credentials with which `client` has fetched the revocations."""
+        own, proven = _trust_of(self.store.client), _trust_of(client)
+        if own is not None and proven is not None:
+            own.pin(proven.credentials)
+
+    def on_refused(self, address: str, error: NotAllowed) -> None:
+        """Note a node's refusal, unless another node leads. A follower may be behind, or have other files."""
+        if self.store.client._store.dispatcher.leader in ("", address):
+            self._note_failure(error)
+
+    def _note_failure(self, error: ClientError | CredentialsError) -> None:
+        self.store.failure = str(error)
+        if isinstance(error, NotAllowed):
+            self.store.refusal = str(error.denial or error.reason)
+
+    async def _end_refusal(self) -> None:
+        if self._revocations is not None:
+            async with self.new_client() as client:
+                await self._revocations.fetch(client, self.store.client._store.dispatcher.leader or self._node)
+        self.store.refusal = ""
+
+    async def check_members(self) -> None:
+        """Ask the leader whose gateways are admitted. Raises ClientError."""
+        if self._revocations is not None:
+            self._revocations.tls.admit_gateways_of((await self.store.leader_status()).members)
+
+    def members(self) -> tuple[str, set[str]]:
         """Return the cluster's id, and the addresses at which this gateway reaches the members."""
         status = self.store.status
         others = {member.address for member in status.members} - {self._member_address, ""}
@@ -105,14 +162,14 @@ class Service:
                 tasks.create_task(self._repeat(self._confirm, CHECK_S))
                 tasks.create_task(self._repeat(self._check_health, CHECK_S / 4))
                 if self._revocations is not None:
-                    tasks.create_task(self._revocations.run(self._new_client, self._members))
+                    tasks.create_task(self._revocations.run(self))
         finally:
             await self.store.close()
 
     @property
     def is_refused(self) -> bool:
-        """Whether the gateway is unhealthy because the nodes refuse its certificate."""
-        return self.was_denied and bool(self.store.why_cut_off())
+        """Whether the gateway serves nothing because the nodes have refused its certificate."""
+        return bool(self.store.refusal)
 
     @contextmanager
     def serving(self, needs_leader: bool = False, needs_copy: bool = False) -> Iterator[Store]:
@@ -138,7 +195,7 @@ class Service:
             try:
                 await step()
             except (ClientError, CredentialsError) as error:
-                self.store.failure = str(error)
+                self._note_failure(error)
                 await asyncio.sleep(RETRY_S)
 
     async def _restore_url(self) -> None:
@@ -154,11 +211,15 @@ class Service:
         old = self.store
         try:
             await old.sync()
-            old.failure, self.was_denied = "", False
+            old.failure = ""
+            if old.refusal:
+                await self._end_refusal()
             status = (await old.call(GetStatus(0))).status
             old.status = status if status.term >= old.status.term else old.status
+            if self._revocations is not None:
+                self._revocations.tls.admit_gateways_of(old.status.members)
         except ClientError as error:
-            self.was_denied = isinstance(error, NotAllowed)
+            self._note_failure(error)
             if not await self.open(unless="" if old.is_replaced else old.status.cluster_id):
                 raise
         else:
@@ -184,7 +245,7 @@ class Service:
         self._checked_at = now
         if self.is_refused:
             self.store.watches.fail_all(gateway_refused())
-        self.outage.update(bool(reason) and not self.was_denied and now >= self._recovers_until)
+        self.outage.update(bool(reason) and not self.is_refused and now >= self._recovers_until)
         if reason and self._is_healthy:
             self._log("warn", "gateway.unhealthy", reason=reason)
         elif not reason and not self._is_healthy:

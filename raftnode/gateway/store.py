@@ -81,6 +81,8 @@ class Store:
         self.lease_count = 0
         self.failure = ""
         """Why the last background request failed."""
+        self.refusal = ""
+        """Why the nodes have refused the gateway. It lasts until the gateway has their revocations again."""
         self.is_replaced = False
         """Whether the nodes now have other data under the same cluster id. Then every call fails."""
         self._cluster_id = int.from_bytes(hashlib.sha256(status.cluster_id.encode()).digest()[:8])
@@ -132,6 +134,8 @@ class Store:
         """Return why the gateway cannot even renew leases; empty if it can."""
         if self.is_replaced:
             return "the cluster's data was replaced, and the gateway has not copied it yet"
+        if self.refusal:
+            return f"the cluster refuses this gateway: {self.refusal}"
         if (silent_s := time.monotonic() - self._confirmed_at) > SILENCE_S:
             return f"no leader has answered for {silent_s:.0f} s" + (f": {self.failure}" if self.failure else "")
         return ""

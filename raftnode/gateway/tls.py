@@ -2,7 +2,7 @@
 
 import ssl
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -10,9 +10,10 @@ from raftnode.daemon.log import LogWriter
 from raftnode.daemon.tls.files import CredentialFiles, UnusableFiles
 from raftnode.daemon.tls.loader import Loader
 from raftnode.daemon.tls.security import Security
+from raftnode.wire.client import MemberStatus
 from raftnode.wire.gateway import node_of_gateway
 from raftnode.wire.identity import CLIENT
-from raftnode.wire.tls import Context, Credentials, CredentialsError
+from raftnode.wire.tls import Certificate, Context, Credentials, CredentialsError
 
 SESSIONS_MAX: Final = 32
 """With more cached sessions, the listener gets a new context.
@@ -31,33 +32,34 @@ class GatewayTls:
         self.security = Security(credentials.certificate.identity.cluster)
         self.security.credentials, self.security.access = credentials, files.load_access()
         self.on_revoked: Callable[[], None] = lambda: None
-        """Called when the members' list has grown."""
+        """Called when the members' list has grown, or the members have changed."""
         self._log = log
         self._loader = Loader(self.security, files, time.time, self._log_failure)
 
     @property
-    def _credentials(self) -> Credentials:
+    def credentials(self) -> Credentials:
+        """The credentials that were loaded last."""
         assert self.security.credentials is not None
         return self.security.credentials
 
     @property
     def context(self) -> Context:
         """The context for new connections."""
-        return self._credentials.accepting
+        return self.credentials.accepting
 
     @property
-    def serial(self) -> str:
-        """The serial number of the gateway's certificate."""
-        return self._credentials.certificate.serial
+    def certificates(self) -> tuple[Certificate, ...]:
+        """The gateway's certificate, and those of the CAs that it trusts."""
+        return self.credentials.certificate, *self.credentials.trusted
 
     @property
     def labels(self) -> dict[str, str]:
         """The labels of TLS_METRIC."""
         revocations = self.security.revocation_status
         return {
-            "cluster": self._credentials.certificate.identity.cluster,
-            "serial": self.serial,
-            "trusted": " ".join(authority.serial for authority in self._credentials.trusted),
+            "cluster": self.credentials.certificate.identity.cluster,
+            "serial": self.credentials.certificate.serial,
+            "trusted": " ".join(authority.serial for authority in self.credentials.trusted),
             "access": self.security.access.digest,
             "shared": revocations.shared,
             "revocations": revocations.enforced,
@@ -69,6 +71,12 @@ class GatewayTls:
         if not self.security.shared.issuperset(revocations):
             self.security.shared = self.security.shared.union(revocations)
             self._log.line("info", "gateway.revocations_fetched", count=len(self.security.shared))
+            self.on_revoked()
+
+    def admit_gateways_of(self, members: Iterable[MemberStatus]) -> None:
+        """Refuse the certificates of all other gateways, as the nodes do."""
+        if (names := frozenset(member.name for member in members)) != self.security.members:
+            self.security.members = names
             self.on_revoked()
 
     def reload(self) -> None:

@@ -76,7 +76,6 @@ _SERVICE = SimpleNamespace(
     serving=lambda *_: nullcontext(),
     outage=Outage(),
     is_refused=False,
-    was_denied=False,
     options=DEFAULTS,
 )
 

@@ -42,7 +42,7 @@ class Rig:
         self.mirror = Mirror([], 0)
         self.watches = Watches(self.mirror, self.header)
         self.member, self.status = 1, make_status(1, [])
-        self.is_refused = self.was_denied = self.is_removed = False
+        self.is_refused = self.is_removed = False
         self._stack = stack
 
     def problem(self) -> str:

@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
+from raftnode.client import NotAllowed, Refused
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import ANONYMOUS
 from raftnode.gateway.errors import Code, EtcdError, no_leader
-from raftnode.wire.client import ErrorCode, Failed
+from raftnode.wire.client import ErrorCode, Failed, Read
 from tests.gateway.services import Gateways, error_of, grant, keys, only, put, with_gateways
 from tests.support.waiting import until
 
@@ -133,3 +134,25 @@ async def test_the_health_service_reports_an_outage(gateways: Gateways) -> None:
         async with outage(gateways):
             assert await statuses() == {etcd.ServingStatus.NOT_SERVING}
         assert await statuses() == {etcd.ServingStatus.SERVING}
+
+
+@pytest.mark.long
+@with_gateways
+async def test_a_refusal_begins_at_once_and_outlasts_other_failures(gateways: Gateways) -> None:
+    """The gateway still lacks the revocations, so it must not answer from its mirror."""
+    service, read = await gateways.start(), etcd.RangeRequest(b"a", serializable=True)
+
+    def fail_reads(code: ErrorCode) -> None:
+        gateways.cluster.interfere = lambda _, each: Failed(each.id, code, "no") if isinstance(each, Read) else None
+
+    fail_reads(ErrorCode.DENIED)
+    with pytest.raises(NotAllowed):
+        await service._confirm()
+    assert await error_of(service.range(ANONYMOUS, read)) == "the cluster refuses this gateway"
+    fail_reads(ErrorCode.BAD_REQUEST)
+    with pytest.raises(Refused):
+        await service._confirm()
+    assert await error_of(service.range(ANONYMOUS, read)) == "the cluster refuses this gateway"
+    gateways.cluster.interfere = lambda _, request: None
+    await service._confirm()
+    assert not (await service.range(ANONYMOUS, read)).kvs
