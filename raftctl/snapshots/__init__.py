@@ -8,5 +8,5 @@ files.py            reads and checks a snapshot in a file, a stream or a data di
 revocations.py      gathers the revocations that a backup carries
 rotation.py         names the backups in a directory, and removes the old ones
 restoring.py        makes a data directory from a backup
-restored_access.py  keeps a backup's revocations from locking out a node or the admin
+restored_access.py  joins a restore's revocations, and keeps them from locking out a node or the admin
 """

@@ -1,4 +1,9 @@
-"""Keeps the revocations of a backup from locking out the restored node, or the new cluster's administrator."""
+"""Joins the revocations of a restore, and keeps them from locking out the restored node or the administrator.
+
+After a break-in, an operator revokes a key, and then restores a backup from before. That backup lacks the revocation.
+`join_revocations()` decides where a restore looks for it. restore.sh, `recover`, `deploy` and the chart only put their
+files in those places.
+"""
 
 import os
 from collections.abc import Collection
@@ -14,8 +19,14 @@ from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import CommandError, RefusedError
 from raftnode.cli_common.text import quote_path
 from raftnode.client.variables import CREDENTIALS, read_path
+from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.config.data_files import REVOKED
+from raftnode.config.settings import SettingsError
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.core.errors import StorageError
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.revocation_file import read_revocations
 from raftnode.wire.counted import counted
 from raftnode.wire.files import expand_home
 from raftnode.wire.identity import CLIENT, NODE, Identity
@@ -24,22 +35,47 @@ from raftnode.wire.tls import CA_FILE, Credentials, CredentialsError
 lazy from raftctl.pki.directory import Pki
 
 
-def check_certificate(file: ClusterFile, node: ClusterNode, data_dir: str, revocations: Collection[str]) -> None:
-    """Raise RefusedError if the certificate that a node is about to use is revoked.
+def join_revocations(file: ClusterFile, node: ClusterNode, data_dir: str, of_backup: Collection[str]) -> frozenset[str]:
+    """Return the revocations that a restored node begins with. Raises RefusedError if a file cannot be read.
 
-    That is the first one of its name in the data directory, in RAFTCTL_CREDENTIALS, or in the CA's directory.
+    They are the backup's, and those of each revoked.json and access.toml in the data directory, in the directories that
+    may have the node's certificate, and in the CA's directory. Tokens and the old members' records are left out.
     """
-    issued = Path(pki_beside(str(file.path)), node.name)
+    revocations = set(of_backup)
+    for directory in (Path(data_dir), *_tls_directories(file, node, data_dir), Path(pki_beside(str(file.path)))):
+        name = ACCESS_FILE
+        try:
+            revocations.update(AccessList.load(directory / name).revocations)
+            name = REVOKED
+            revocations.update(read_revocations(RealFilesystem(), str(directory)).revocations)
+        except (SettingsError, StorageError) as error:
+            raise RefusedError(
+                f"cannot read the revocations in {directory / name}",
+                str(error),
+                "repair the file, or copy it from another member; if you delete it instead, repeat each revocation "
+                "since the backup",
+            ) from error
+    return frozenset(revocations)
+
+
+def _tls_directories(file: ClusterFile, node: ClusterNode, data_dir: str) -> list[Path]:
+    """Return where a node's TLS files may be: in its data directory, in RAFTCTL_CREDENTIALS, and at the CA."""
     given = read_path(CREDENTIALS)
-    for directory in (tls_dir_of(data_dir), *([Path(given)] if given else []), issued):
+    return [tls_dir_of(data_dir), *([Path(given)] if given else []), Path(pki_beside(str(file.path)), node.name)]
+
+
+def check_certificate(file: ClusterFile, node: ClusterNode, data_dir: str, revocations: Collection[str]) -> None:
+    """Raise RefusedError if the certificate that a node is about to use is revoked: the first one of its name."""
+    directories = _tls_directories(file, node, data_dir)
+    for directory in directories:
         if not (serial := _serial_in(directory, node)):
             continue
         if by_serial(serial) not in revocations:
             return
         raise RefusedError(
-            f"the backup revokes the certificate of {node.name} in {directory}",
+            f"the certificate of {node.name} in {directory} is revoked",
             "the other nodes would refuse it",
-            _renewal_advice(file, issued, directory) + "; then repeat this command",
+            _renewal_advice(file, directories[-1], directory) + "; then repeat this command",
         )
 
 
@@ -73,10 +109,10 @@ def update_authority(ctx: CommandContext, file: ClusterFile, revocations: Collec
             _add_revocations(ctx, pki, revocations, dry_run=dry_run)
             _replace_admin(ctx, pki, revocations, dry_run=dry_run)
         elif by_name(ADMIN) in revocations:
-            reason = f"warning: the backup revokes the name {ADMIN}; unless you have another admin, issue one at the CA"
+            reason = f"warning: the name {ADMIN} is revoked; unless you have another admin, issue one at the CA"
             ctx.output.warn(advise(reason, "tls client", admin_name(pki, revocations), "--role", "admin"))
     except CommandError as error:
-        ctx.output.warn(f"warning: {pki.directory} is not up to date with the backup: {error.what}: {error.why}")
+        ctx.output.warn(f"warning: {pki.directory} lacks revocations of this restore: {error.what}: {error.why}")
 
 
 def _add_revocations(ctx: CommandContext, pki: Pki, revocations: Collection[str], *, dry_run: bool) -> None:
@@ -88,13 +124,13 @@ def _add_revocations(ctx: CommandContext, pki: Pki, revocations: Collection[str]
         # This may be a drill, and production may still use the certificate.
         missing -= {by_serial(found.serial), by_name(name)}
         if by_serial(found.serial) in revocations and not pki.is_revoked(found):
-            reason = f"warning: the backup revokes the certificate in {pki.directory / name}; before you use it"
+            reason = f"warning: the certificate in {pki.directory / name} is revoked; before you use it"
             ctx.output.warn(advise(reason, "tls renew", name, *pki.option))
     if missing and not dry_run:
         pki.add_revocations(missing)
     if missing:
         verb = "would add" if dry_run else "added"
-        ctx.note(f"{verb} {counted(len(missing), 'revocation')} of the backup to {pki.access_file}")
+        ctx.note(f"{verb} {counted(len(missing), 'revocation')} to {pki.access_file}")
 
 
 def _replace_admin(ctx: CommandContext, pki: Pki, revocations: Collection[str], *, dry_run: bool) -> None:

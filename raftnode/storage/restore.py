@@ -5,7 +5,7 @@ The new node begins where the snapshot ends, as if it had taken part in everythi
     snapshots/   the same state, with the new cluster's members as its configuration
     wal/         no entries; compacted to the snapshot's (index, term), which is the log's end
     hard state   the snapshot's term, no vote: a later term follows with the first election
-    revoked.json the revocations of the backup, if it has any
+    revoked.json the revocations, if there are any; it replaces the old node's file
 
 Every member of the new cluster is restored from the same file, so all logs end at the same point and any of
 them may be elected. The instance id names that snapshot, and nodes restored from different ones refuse each other.
@@ -73,6 +73,7 @@ def restore_data_dir(
     `voters` are the new cluster's members, each with its context. The log continues `skip_indexes` after the snapshot's
     index. `level` is the snapshot's feature level, and `machine` its machine. `bumped` replaces its chunks with those
     that have the new index as their revision. `progress` is called with how many bytes of state were written.
+    `source.revocations` must include those of a revoked.json that the directory has already.
 
     Raises DataDirError as `check_unused()` does, SnapshotDamaged, StorageError; then nothing is left behind.
     """
@@ -112,7 +113,8 @@ def restore_data_dir(
         wal.compact(index, source.term)
         wal.sync()
         wal.close()
-        if source.revocations:
+        # The old node's file also has its members' certificates, by ids that now mean other nodes.
+        if source.revocations or fs.exists(posixpath.join(path, data_files.REVOKED)):
             write_revocations(fs, part, source.revocations)
         check_unused(path)
         _move(fs, part, path)
@@ -139,8 +141,8 @@ def _mark_of(source: StoredSnapshot) -> str:
 def check_unused(path: StrPath) -> None:
     """Raise DataDirError unless this is a free name or an empty directory.
 
-    It counts as empty if it has only a node.toml, the certificates in tls, the lost+found of a mount point, and the
-    remains of killed restores.
+    It counts as empty if it has only a node.toml, a revoked.json, the certificates in tls, the lost+found of a mount
+    point, and the remains of killed restores.
     """
     fs, path = RealFilesystem(), fspath(path)
     if not fs.exists(path):
@@ -151,7 +153,7 @@ def check_unused(path: StrPath) -> None:
     found = [
         name
         for name in fs.list_directory(path)
-        if name not in (data_files.SETTINGS, data_files.TLS, "lost+found")
+        if name not in (data_files.SETTINGS, data_files.REVOKED, data_files.TLS, "lost+found")
         and not (name.startswith(_PART_PREFIX) and name.endswith(PART_SUFFIX))
     ]
     if found:
@@ -163,12 +165,14 @@ def _move(fs: RealFilesystem, part: str, path: str) -> None:
     """Move the contents of `part` to `path`, all or nothing. If two restores race, one fails at the first name."""
     pairs = [(posixpath.join(part, name), posixpath.join(path, name)) for name in _MADE]
     pairs = [(made, place) for made, place in pairs if fs.exists(made)]
+    # A revoked.json that has replaced the old node's must stay, because it is the only copy of those revocations.
+    undone = [(made, place) for made, place in pairs if not (place.endswith(data_files.REVOKED) and fs.exists(place))]
     try:
         for made, place in pairs:
             fs.rename(made, place)
         fs.sync_directory(path)
     except BaseException:
-        for made, place in reversed(pairs):
+        for made, place in reversed(undone):
             if not fs.exists(made):
                 fs.rename(place, made)
         raise

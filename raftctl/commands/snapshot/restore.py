@@ -4,6 +4,8 @@ import os
 from pathlib import Path
 from typing import Annotated
 
+from msgspec.structs import replace
+
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
@@ -14,7 +16,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.recovery.new_id import indexes_to_skip
 from raftctl.snapshots.files import head_record, is_stream, level_of, machine_of, name_of, opened, sha256_of
-from raftctl.snapshots.restored_access import check_certificate, update_authority
+from raftctl.snapshots.restored_access import check_certificate, join_revocations, update_authority
 from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import InternalError, RefusedError
@@ -53,8 +55,10 @@ def restore(
     It refuses a node that lost its data after the new cluster's start, and stops if a node of the file refuses to
     answer. It asks with the certificate in the directory's tls, or with that in RAFTCTL_CREDENTIALS.
 
-    The node keeps the backup's revocations, and is refused if they have its own certificate. They are also added to
-    pki/access.toml beside the cluster file. If admin is revoked, pki/ gets admin2, which the contexts then use.
+    The node keeps the revocations of the backup, of the revoked.json and tls/access.toml in its directory, and of
+    pki/access.toml beside the cluster file. So leave the old node's revoked.json in the directory. The node is refused
+    if such a file cannot be read, or if its own certificate is revoked. pki/access.toml gets the revocations that it
+    lacks. If admin is revoked, pki/ gets admin2, which the contexts then use.
 
     Standard input or a pipe is first checked and copied to TMPDIR or /tmp, which needs as much space as SNAPSHOT.
 
@@ -77,8 +81,9 @@ def restore(
         if skip_indexes and not stored.cluster_id:
             ctx.output.warn("the snapshot does not name its cluster: make sure that the new id is not the old one")
         _check_unused(path)
-        if stored.revocations:
-            check_certificate(cluster, node, path, stored.revocations)
+        revocations = tuple(sorted(join_revocations(cluster, node, path, stored.revocations)))
+        if revocations:
+            check_certificate(cluster, node, path, revocations)
         findings = ask_nodes(cluster, node, Path(path), caller_here(cluster, Path(path)), own_address=True)
         if dry_run and findings.refusals:
             # Scripts check a backup in this way before they put the certificate in place.
@@ -89,14 +94,14 @@ def restore(
         sha256 = sha256_of(source)
         level = level_of(stored, name_of(file))
         machine = machine_of(stored)
-        if dry_run or stored.revocations:
+        if dry_run or revocations:
             # A damaged backup must not change pki/.
             for _ in chunks:
                 pass
-        if stored.revocations:
-            update_authority(ctx, cluster, stored.revocations, dry_run=dry_run)
+        if revocations:
+            update_authority(ctx, cluster, revocations, dry_run=dry_run)
         if not dry_run:
-            restore_node(ctx, stored, cluster, node, path, skipped)
+            restore_node(ctx, replace(stored, revocations=revocations), cluster, node, path, skipped)
             _leave_settings(path)
     restored = (
         f"{escape_text(node.name)} of cluster {escape_text(cluster.name)} in {escape_text(path)}: "
@@ -153,7 +158,7 @@ def _check_unused(path: str) -> None:
             if os.path.isdir(path):
                 # The reason names only the first file.
                 reason += ", for example" * (len(os.listdir(path)) > 1)
-                advice = "move away all its files except node.toml and tls, or choose another directory"
+                advice = "move away all its files except node.toml, revoked.json and tls, or choose another directory"
             raise RefusedError(f"cannot restore to {path}", reason, advice, code="E_EXISTS") from error
 
 

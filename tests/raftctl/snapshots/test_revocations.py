@@ -1,6 +1,7 @@
 """A backup carries the revocations, and a restore keeps them without locking anybody out."""
 
 import hashlib
+import os
 import shlex
 import shutil
 import subprocess
@@ -9,13 +10,16 @@ from pathlib import Path
 import pytest
 
 from raftctl.pki import open_pki
+from raftctl.pki.directory import Pki
+from raftnode.cli_common.errors import UsageError
 from raftnode.config.access_file import render_revocations
+from raftnode.core.errors import StorageError
 from raftnode.storage.data_dir import origin_of, read_identity
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.revocation_file import read_revocations, write_revocations
 from raftnode.storage.snapshot_file import BlockReader, Malformed, read_head, with_revocations
 from raftnode.wire import client as wire
-from raftnode.wire.revocations import REVOCATIONS_MAX, by_serial
+from raftnode.wire.revocations import REVOCATIONS_MAX, ShownCertificates, by_serial
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import log_entries, make_data_dir, make_snapshot, tree
 from tests.raftctl.scripted import SnapshotNode
@@ -23,6 +27,7 @@ from tests.support.fake_node import FakeCluster
 
 FS = RealFilesystem()
 LISTED = ("name:billing", "serial:0A")
+RESTORE = "snapshot restore backup.snap -f cluster.toml --name m1"
 
 
 @pytest.fixture(autouse=True)
@@ -206,9 +211,92 @@ def test_without_the_key_of_the_ca_a_restore_says_how_to_get_an_admin(cli: Cli, 
 
 
 @pytest.mark.usefixtures("authority")
-def test_a_restore_says_if_the_file_of_the_ca_has_not_got_the_revocations(cli: Cli) -> None:
+def test_a_restore_says_if_the_file_of_the_ca_has_not_got_the_revocations(
+    cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise UsageError("cannot write", "the disk is read-only", "repair it")
+
     backup(*LISTED)
-    shutil.copytree("pki/m1", "m1/tls")
-    Path("pki/access.toml").write_text("[[revoked]\n")
-    got = cli("snapshot restore backup.snap -f cluster.toml --name m1")
-    assert (got.code, "pki is not up to date with the backup" in got.err) == (0, True), got.err
+    monkeypatch.setattr(Pki, "add_revocations", fail)
+    got = cli(RESTORE)
+    assert (got.code, "pki lacks revocations of this restore" in got.err) == (0, True), got.err
+
+
+# Revocations that came after the backup.
+
+LATER_FILES = (
+    *("m1/revoked.json", "m1/tls/access.toml", "pki/access.toml", "pki/m1/access.toml"),
+    *("secret/access.toml", "secret/revoked.json"),
+)
+
+
+@pytest.fixture
+def old_node(authority: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """m1 is ready for a restore, and RAFTCTL_CREDENTIALS names another copy of its certificate, as in the chart."""
+    for directory in ("m1/tls", "secret"):
+        shutil.copytree("pki/m1", directory)
+    monkeypatch.setenv("RAFTCTL_CREDENTIALS", "secret")
+
+
+def revoke_in(file: str, *revocations: str) -> None:
+    if file.endswith(".json"):
+        write_revocations(FS, str(Path(file).parent), revocations, [ShownCertificates(2, "former", ("0B",))])
+    else:
+        Path(file).write_text(render_revocations(revocations))
+
+
+@pytest.mark.usefixtures("old_node")
+@pytest.mark.parametrize("file", LATER_FILES)
+def test_a_restore_joins_the_later_revocations_of_each_file(cli: Cli, file: str) -> None:
+    backup("serial:0A")
+    revoke_in(file, "name:billing")
+    before = tree(Path())
+    assert (cli(f"{RESTORE} --dry-run").code, tree(Path())) == (0, before)
+    assert cli(RESTORE).code == 0
+    found = read_revocations(FS, "m1")
+    assert (found.revocations, found.certificates) == (LISTED, ())
+    assert open_pki("pki").access.revocations == set(LISTED)
+
+
+@pytest.mark.usefixtures("old_node")
+def test_the_old_members_certificates_are_dropped_from_an_empty_list_too(cli: Cli) -> None:
+    backup()
+    revoke_in("m1/revoked.json")
+    assert (cli(RESTORE).code, read_revocations(FS, "m1").certificates) == (0, ())
+
+
+@pytest.mark.usefixtures("old_node")
+@pytest.mark.parametrize("file", LATER_FILES)
+def test_a_file_that_cannot_be_read_stops_the_restore(cli: Cli, file: str) -> None:
+    backup()
+    Path(file).write_text("damaged")
+    before, got = tree(Path()), cli(RESTORE)
+    assert (got.code, tree(Path())) == (6, before)
+    assert file in got.err.splitlines()[0]
+
+
+@pytest.mark.usefixtures("old_node")
+@pytest.mark.parametrize("file", ["m1/revoked.json", "pki/access.toml"])
+def test_the_node_and_the_admin_are_guarded_against_later_revocations(cli: Cli, file: str) -> None:
+    backup()
+    revoke_in(file, by_serial(open_pki("pki").current["m1"].serial))
+    assert cli(RESTORE).code == 6
+    revoke_in(file, "name:admin")
+    assert (cli(RESTORE).code, open_pki("pki").admins) == (0, ["admin2"])
+
+
+def test_a_restore_that_fails_at_its_end_keeps_the_old_nodes_revocations(
+    cli: Cli, cluster_file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def rename(fs: RealFilesystem, source: str, target: str) -> None:
+        if target == "m1/identity.json":
+            raise StorageError("the disk has failed")
+        Path(source).rename(target)
+
+    backup()
+    Path("m1").mkdir()
+    revoke_in("m1/revoked.json", *LISTED)
+    monkeypatch.setattr(RealFilesystem, "rename", rename)
+    assert "the disk has failed" in cli(f"{RESTORE} --data-dir m1").err
+    assert (os.listdir("m1"), read_revocations(FS, "m1").revocations) == (["revoked.json"], LISTED)

@@ -554,7 +554,7 @@ def test_restore_refuses_what_would_mix_or_overwrite(
     (tmp_path / "m1" / "precious").touch()
     (tmp_path / "m1" / "LOCK").touch()
     got = cli(restore)
-    assert ", for example\n  move away all its files except node.toml and tls, " in got.err
+    assert ", for example\n  move away all its files except node.toml, revoked.json and tls, " in got.err
     assert got.code == 6
     assert "E_EXISTS" in got.err
     flip(snapshot, snapshot.stat().st_size - 20)
