@@ -23,6 +23,7 @@ from raftctl.recovery.dated_id import dated_id, index_of
 from raftnode.client import Client
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
+from raftnode.config.access_file import render_revocations
 from raftnode.daemon.tls.files import TlsFiles
 from raftnode.wire.client import GetStatus
 from tests.support.paths import ROOT
@@ -90,9 +91,9 @@ class Machines:
     def prefix(self, name: str) -> Path:
         return self.path / f"machine of {name}"
 
-    def start(self, script: str, *arguments: str) -> Running:
+    def start(self, script: str, *arguments: str, options: Sequence[str] = ()) -> Running:
         """Start a script on the machine that its last argument names."""
-        options = ["--cluster-file", str(self.cluster_file), "--prefix", str(self.prefix(arguments[-1]))]
+        options = [*options, "--cluster-file", str(self.cluster_file), "--prefix", str(self.prefix(arguments[-1]))]
         return Running(
             self.path / f"{script} {arguments[-1]}.log",
             script,
@@ -408,6 +409,44 @@ def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machine
     assert f" {index_of(machines.document['cluster']['id']) // 100}" in said, "the log begins at the time in the id"
     assert len(list(data.parent.glob("raftnode.old-*"))) == 1
     assert not (machines.prefix("n1") / "data").exists()
+
+
+@pytest.mark.parametrize("place", ["same", "another"])
+def test_a_revoked_client_stays_out_after_the_restore_of_an_earlier_backup(machines: Machines, place: str) -> None:
+    """Each client is revoked in one file only. `place` is the directory of the new node."""
+    del machines.document["node"][1:]
+    machines.write()
+    clients = [machines.path / name for name in ("listed", "own", "given", "stays")]
+    for client in clients:
+        machines.tls("client", client.name, "--role", "admin")
+        (machines.path / "pki" / client.name).rename(client)
+    machines.start("scripted-bootstrap.sh", "n1").finish()
+    backup, address = str(machines.path / "one.snap"), machines.document["node"][0]["address"]
+
+    def run(client: Path, *words: str) -> int:
+        return raftctl_main.run([*words, "-e", address, "--credentials", str(client)])
+
+    assert run(clients[0], "snapshot", "save", backup) == 0
+    assert run(clients[-1], "tls", "revoke", "listed") == 0
+    machines.stop(["n1"])
+    data, given = machines.prefix("n1") / "data" / "n1", (machines.path / "pki/n1").rename(machines.path / "of n1")
+    shutil.rmtree(machines.path / "pki")
+    (data / "tls" / "access.toml").write_text(render_revocations(["name:own"]))
+    (given / "access.toml").write_text(render_revocations(["name:given"]))
+    machines.document["cluster"]["id"] = dated_id(time.time())
+    if place == "another":
+        (machines.path / place).mkdir()
+        machines.document["node"][0]["data_dir"] = str(machines.path / place)
+    machines.write()
+
+    options = ["--credentials", str(given)]
+    intact = (data / "revoked.json").read_bytes()
+    (data / "revoked.json").write_text("damaged")
+    assert f"{data}/revoked.json" in machines.start("restore.sh", backup, "n1", options=options).finish(6)
+    assert (list(data.parent.iterdir()), (data / "identity.json").exists()) == ([data], True)
+    (data / "revoked.json").write_bytes(intact)
+    machines.start("restore.sh", backup, "n1", options=options).finish()
+    assert [run(client, "kv", "put", "key", "value") for client in clients] == [9, 9, 9, 0]
 
 
 @pytest.mark.parametrize("place", ["recorded", "given"])

@@ -10,10 +10,11 @@
 #
 #   restore.sh prod-20261123T031500.123Z.snap n1 --cluster-file cluster.toml
 #
-# The old node's data directory is moved aside, to a name that ends with .old-TIME; its settings and certificate are used
-# again. If it ran with --credentials, tls in the new directory is a link to them. Nothing is moved unless the backup is
-# whole and fits the cluster file. It uses the installed programs. If you run it again, it continues where it stopped. It
-# fails if a voter has the new id, but its data did not begin from this backup. For a voter that joined later, it only warns.
+# The old node's data directory is moved aside, to a name that ends with .old-TIME; its settings, certificate and
+# revocations are used again. If it ran with --credentials, tls in the new directory is a link to them. Nothing is moved
+# unless the backup is whole and fits the cluster file. It uses the installed programs. If you run it again, it continues
+# where it stopped. It fails if a voter has the new id, but its data did not begin from this backup. For a voter that
+# joined later, it only warns.
 #
 # Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
 # token is used again: see THE NEW ID in raft-operations(7). If the id lacks a usable time, the script prints a new id.
@@ -35,12 +36,13 @@ shift 2
 [ -f "$backup" ] || fail "there is no backup $backup" "see what there is: ls -l $(quoted "$(dirname "$backup")")"
 
 options=("$@")
-prefix='' cluster_file='' credentials='' python='' package=''
+prefix='' cluster_file='' credentials='' python='' package='' join=no
 while [ $# -gt 0 ]; do
   case $1 in
     -h | --help) usage; exit ;;
     # These restore nothing, so the old data must stay.
     --check | --print-unit | --install-only) exec "$here/scripted-bootstrap.sh" "$name" --backup "$backup" "${options[@]}" ;;
+    --join) join=yes ;;
     --prefix) prefix=${2:-} ;;
     --cluster-file)
       [ -n "${2:-}" ] || fail "--cluster-file needs a value" "a shell variable may be unset"
@@ -117,7 +119,9 @@ check_backup() {
   local said code=0 dry_run=(raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data.new" --dry-run)
   if [ "$kind" = voter ]; then
     # The nodes that are restored already answer only a caller with a certificate.
-    RAFTCTL_CREDENTIALS=$tls "${dry_run[@]}" >/dev/null
+    said=$(RAFTCTL_CREDENTIALS=$tls "${dry_run[@]}" 2>&1 >/dev/null) || code=$?
+    [ -z "$said" ] || printf '%s\n' "${said//"$data.new/revoked.json"/"$old/revoked.json"}" >&2
+    [ $code = 0 ] || exit "$code"
   else
     # It joins the others, and gets its data from them. E_KIND says so, after the id has passed.
     raftctl snapshot verify "$backup" >/dev/null
@@ -145,13 +149,16 @@ elif [ -e "$old/identity.json" ]; then
     fail "the old $name still runs" "stop the other nodes of its cluster, and this one: $stop"
   ! mountpoint --quiet "$old" ||
     fail "$old is a mount point, and cannot be moved aside" \
-      "name a directory on that disk as data_dir in $cluster_file, such as $old/new, and move node.toml and tls there"
-  check_backup
-  # The new directory begins with the settings and the certificate.
+      "name a directory on that disk as data_dir in $cluster_file, such as $old/new, and move node.toml, revoked.json and tls there"
+  # The new directory begins with the settings, the certificate and the revocations.
   rm -rf "$data.new"
   install -d -m 700 "$data.new" ||
     fail "$(id -un) cannot create $data, the data_dir of $name in $cluster_file" \
       "run this with sudo, or write data_dir = \"$old\" there; nothing was moved"
+  trap 'rm -rf "$data.new"' EXIT
+  # A node that joins gets the revocations from the voters.
+  if [ "$kind" = voter ] && [ $join = no ] && [ -e "$old/revoked.json" ]; then cp -a "$old/revoked.json" "$data.new"; fi
+  check_backup
   if [ -e "$old/node.toml" ]; then cp -a "$old/node.toml" "$data.new"; fi
   if [[ $tls == "$old"/* ]]; then
     cp -a "$tls" "$data.new/tls"
@@ -159,9 +166,14 @@ elif [ -e "$old/identity.json" ]; then
     # A copy would miss later renewals and revocations.
     ln -s "$tls" "$data.new/tls"
   fi
+  trap - EXIT
   aside=$old.old-$(date -u +%Y%m%dT%H%M%SZ)
   say "moving the old data to $aside"
   mv "$old" "$aside"
 fi
 if [ ! -e "$data" ] && [ -d "$data.new" ]; then mv "$data.new" "$data"; fi
+# The cluster file may name another directory, which exists already.
+for file in revoked.json tls node.toml; do
+  if [ -e "$data.new/$file" ] && [ ! -e "$data/identity.json" ] && [ ! -e "$data/$file" ]; then mv "$data.new/$file" "$data"; fi
+done
 exec "$here/scripted-bootstrap.sh" "$name" --backup "$backup" "${options[@]}"

@@ -193,10 +193,15 @@ trap 'rm -rf "$work"' EXIT
 install_programs
 check_programs "$python"
 if [ "$goal" = install-only ]; then exit 0; fi
+restore() { # further options
+  if [ -e "$credentials/node.key" ]; then local -x RAFTCTL_CREDENTIALS=$credentials; fi
+  raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data" "$@" 2>&1
+}
+restores=no
 if [ -n "$backup" ] && [ "$kind" = voter ] && [ $join = no ] && [ ! -e "$data/identity.json" ]; then
+  restores=yes
   # A refusal must name the operator's file, and come before that replaces the machine's copy.
-  said=$(raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data" --dry-run 2>&1) ||
-    { code=$?; printf '%s\n' "$said" >&2; exit $code; }
+  said=$(restore --dry-run) || { code=$?; printf '%s\n' "$said" >&2; exit $code; }
 fi
 cat "$cluster_file" >"$work/cluster.toml"
 if [ $background = yes ]; then
@@ -229,6 +234,12 @@ except CredentialsError as error:
     fail "the certificate in $1 is that of $owner, not of $name; nothing was formatted" \
       "if this is the machine of $owner, run this again with that name; otherwise $2"
 }
+update_access() { # Clients may have been revoked while this node was off.
+  if [ "$credentials/access.toml" -nt "$data/tls/access.toml" ]; then
+    install -m 600 "$credentials/access.toml" "$data/tls/"
+    chown --reference="$data" "$data/tls/access.toml"
+  fi
+}
 if [ ! -e "$data/tls/node.key" ]; then
   check_certificate "$credentials" "give --credentials with the directory of $name"
   install -d -m 700 "$data" "$data/tls"
@@ -237,11 +248,8 @@ if [ ! -e "$data/tls/node.key" ]; then
   chown -R --reference="$data" "$data/tls"
 else
   [ -e "$data/identity.json" ] || check_certificate "$data/tls" "move that directory away"
-  if [ "$credentials/access.toml" -nt "$data/tls/access.toml" ]; then
-    # Clients were revoked while this node was off.
-    install -m 600 "$credentials/access.toml" "$data/tls/"
-    chown --reference="$data" "$data/tls/access.toml"
-  fi
+  # A restore first reads the revocations of both files.
+  [ $restores = yes ] || update_access
 fi
 
 # 4. The data directory. This script takes the next steps that the commands print, so it leaves those lines out.
@@ -253,8 +261,8 @@ elif [ "$kind" != voter ] || [ $join = yes ]; then
   "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" "${options[@]}" 2>&1 |
     sed '/^start it: /d; /^if it replaces /d; /^otherwise, /d' >&2
 elif [ -n "$backup" ]; then
-  raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data" 2>&1 |
-    sed '/^when every node is restored /d' >&2
+  restore | sed '/^when every node is restored /d' >&2
+  update_access
 else
   "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"
 fi
