@@ -15,7 +15,7 @@ from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftctl.recovery.dated_id import scale_of
 from raftctl.recovery.new_id import indexes_to_reach
 from raftctl.recovery.revisions import EarlierClusters, choose_id
-from raftctl.snapshots.files import SnapshotRead, head_record, level_of, name_of, read_snapshot
+from raftctl.snapshots.files import SnapshotRead, had_tls, head_record, level_of, name_of, read_snapshot
 from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -54,6 +54,7 @@ class Backup:
     def __init__(self, file: str, read: SnapshotRead) -> None:
         self.file = file
         self.stored, self._sha256, self._contents = read
+        self.had_tls = had_tls(self.stored)
 
     def __str__(self) -> str:
         keys = counted(self._contents.total.keys, "key")
@@ -107,8 +108,8 @@ class Backup:
             )
         if has_tls:
             yield "the cluster gets a new CA, so its clients need new certificates or tokens"
-        elif self.stored.revocations:
-            yield "warning: the backup has revocations, but without --tls, the new cluster admits everyone"
+        elif self.had_tls:
+            yield "warning: the backup's cluster had TLS, but with --no-tls, the new cluster admits everyone"
         if self._contents.level > 1:
             yield (
                 "warning: its locks do not exclude those of the old cluster; before programs that use locks move to "

@@ -2,12 +2,11 @@
 
 import os
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import find_one_member
 from raftctl.local.atomic_write import Writer, destination, is_standard_output
 from raftctl.log.moment import ALL, Moment, moment_of, revision_at
@@ -16,10 +15,10 @@ from raftctl.offline.revocations import Gathered
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.snapshots.nodes import SnapshotUnavailable, view_with_time_left
-from raftctl.snapshots.revocations import from_directories, from_member, warn_of_gaps
+from raftctl.snapshots.revocations import from_cluster, from_directories, from_member, warn_of_gaps
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.values import rfc3339
-from raftnode.storage.snapshot_file import BlockWriter
+from raftnode.storage.snapshot_file import BlockWriter, with_revocations
 from raftnode.wire.counted import counted
 lazy from raftctl.cli.time_range import chosen_moment
 lazy from raftctl.log.batches import warn_if_inside_deletion, warn_of_unchecked
@@ -133,7 +132,7 @@ def save_past(
 def _present_revocations(cluster: Cluster, node: str) -> Gathered:
     view = view_with_time_left(cluster)
     try:
-        return from_member(cluster, find_one_member(view, node), survey(cluster, view).shared)
+        return from_member(cluster, find_one_member(view, node), from_cluster(cluster, view))
     except SnapshotUnavailable as cause:
         raise cause.error from cause
 
@@ -169,7 +168,7 @@ def _save(
         # A restore shows this as the age of the data, and needs an id with a later time.
         created_at = state.written_at or rfc3339(time.time())
         with destination(ctx.output, file, replace=replace, mode=mode) as write:
-            size = _write(state, gathered.revocations, created_at, write)
+            size = _write(state, gathered, created_at, write)
         facts |= {"size_bytes": size, "sha256": write.sha256, "created_at": created_at}
         saved = f"saved {what}, {format_bytes(size)}, {origin}\nsha256 {write.sha256}"
     record, line = ctx.changed(True, saved, f"would save {what}, {origin}")
@@ -198,7 +197,7 @@ def _unconfirmed(count: int) -> str:
     )
 
 
-def _write(state: Rebuilt, revocations: Collection[str], created_at: str, write: Writer) -> int:
+def _write(state: Rebuilt, gathered: Gathered, created_at: str, write: Writer) -> int:
     """Write the state as a snapshot, and return its size."""
     size = 0
 
@@ -208,7 +207,8 @@ def _write(state: Rebuilt, revocations: Collection[str], created_at: str, write:
         size += len(data)
 
     blocks = BlockWriter()
-    add(blocks.begin(state.index, state.term, state.members, state.cluster_id, revocations=revocations))
+    begin = blocks.begin(state.index, state.term, state.members, state.cluster_id)
+    add(with_revocations(begin, gathered.revocations, has_tls=gathered.has_tls))
     for chunk in filter(None, state.machine.snapshot()):
         add(blocks.block(chunk))
     add(blocks.end(created_at))

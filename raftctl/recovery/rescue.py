@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftctl.local.contexts import config_path, load_contexts
+from raftctl.offline.revocations import tls_mode_of
 from raftctl.recovery.dated_id import LONG, dated_id
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import quote, quote_path
@@ -16,7 +17,6 @@ from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.config.paths import exists
-from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.wire.address import is_loopback, parse_address
 lazy from raftctl.recovery.survivors import DAMAGED, Survivor, voters_of
 
@@ -66,20 +66,11 @@ class Protection(NamedTuple):
 
 def read_protection(survivors: Sequence[Survivor], addresses: Iterable[str]) -> Protection:
     """Return how the nodes of these data directories use TLS; `addresses` are those of the new nodes."""
-    modes = [_mode(survivor.data_dir) for survivor in survivors]
+    modes = [tls_mode_of(survivor.data_dir) for survivor in survivors]
     mode = next((mode for mode in modes if mode != "off"), "off")
     if mode == "off" and all(is_loopback(parse_address(address)[0]) for address in addresses if address):
         mode = ""
     return Protection(mode, {s.node: s.data_dir for s in reversed(survivors) if s.node}, _find_authority(survivors))
-
-
-def _mode(data_dir: str) -> str:
-    """Return the tls.mode of the node of a data directory."""
-    try:
-        mode = NodeSettings.load(Path(data_dir, data_files.SETTINGS)).tls_mode
-    except SettingsError:
-        mode = ""
-    return mode or ("required" if exists(Path(data_dir, data_files.TLS)) else "off")
 
 
 def _may_exist(path: Path) -> bool:

@@ -225,6 +225,11 @@ def _contents(
         raise damaged(name, 0, reason, advice, is_newer_format=isinstance(error, UnknownPartFormat)) from error
 
 
+def had_tls(stored: StoredSnapshot) -> bool:
+    """Return whether a backup shows that its cluster had TLS. In a backup of 0.14.0, only revocations show that."""
+    return stored.has_tls or bool(stored.revocations)
+
+
 def head_record(stored: StoredSnapshot) -> dict[str, Any]:
     """Return the head of a snapshot as JSON."""
     return {

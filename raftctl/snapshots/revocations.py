@@ -3,8 +3,9 @@
 from collections.abc import Callable, Sequence
 
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.view import Member
-from raftctl.offline.revocations import Gathered, revocations_in_directory
+from raftctl.cluster.revocations import survey
+from raftctl.cluster.view import Member, View
+from raftctl.offline.revocations import Gathered, revocations_in_directory, tls_mode_of
 from raftctl.output.text import escape_text
 from raftctl.snapshots.nodes import ask_member
 from raftnode.cli_common.errors import UsageError
@@ -16,15 +17,20 @@ lazy from raftnode.storage.filesystem import RealFilesystem
 lazy from raftnode.storage.inspect import check_place
 
 
-def from_member(cluster: Cluster, source: Member, shared: frozenset[str]) -> Gathered:
+def from_cluster(cluster: Cluster, view: View) -> Gathered:
+    """Return the list of all members that answer, and whether any of them has TLS."""
+    return Gathered(survey(cluster, view).shared, has_tls=view.has_certificates)
+
+
+def from_member(cluster: Cluster, source: Member, shared: Gathered) -> Gathered:
     """Return the revocations of the member that gives the backup, also those in its access.toml, and `shared`.
 
-    `shared` is the list of all members, because the source may have been cut off from a later revocation.
+    `shared` is from `from_cluster()`, because the source may have been cut off from a later revocation.
 
     Raises MemberLost, SnapshotUnavailable or CommandError if that member does not give them.
     """
     answer = ask_member(cluster, source, GetRevocations(0), SILENT_S)
-    return Gathered(shared.union(answer.shared, answer.unshared))
+    return shared._replace(revocations=shared.revocations.union(answer.shared, answer.unshared))
 
 
 def from_directories(data_dirs: Sequence[str]) -> Gathered:
@@ -40,7 +46,8 @@ def from_directories(data_dirs: Sequence[str]) -> Gathered:
         raise UsageError("the directories belong to different clusters", why, "pass only those of one cluster")
     found = [revocations_in_directory(data_dir) for data_dir in data_dirs]
     revocations = frozenset(each for one in found for each in one.revocations)
-    return Gathered(revocations, tuple(gap for one in found for gap in one.gaps))
+    has_tls = any(tls_mode_of(data_dir) != "off" for data_dir in data_dirs)
+    return Gathered(revocations, tuple(gap for one in found for gap in one.gaps), has_tls)
 
 
 def _cluster_id(data_dir: str) -> str:

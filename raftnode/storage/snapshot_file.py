@@ -13,7 +13,7 @@ Everything before the trailer depends only on the state, so nodes that take a sn
 same bytes. The end block's crc covers all of them, and is the snapshot's checksum. So another node can finish a
 transfer that one node began.
 
-The head of a backup may also have the cluster's revocations: see `BackupHead`. A node never writes them.
+The head of a backup may also say whom the cluster admitted: see `BackupHead`. A node never writes that.
 """
 
 import struct
@@ -44,6 +44,8 @@ _END: Final = struct.Struct(f"<IIII{TIME_BYTES}s")
 _READ_BYTES: Final = 1 << 20
 _CRC_POLYNOMIAL: Final = 0xEDB88320
 _CRC_BYTES: Final = 4
+_TAIL_BYTES: Final = 1
+"""The encoded size of the fields after `BackupHead.filler`."""
 
 
 class SnapshotDamaged(FileDamaged):
@@ -71,10 +73,11 @@ class StoredSnapshot(msgspec.Struct, frozen=True):
         created_at: When it was taken, as RFC 3339 in UTC.
         path: The file.
         checksum: A CRC-32 of everything but `created_at`: files with the same checksum differ only in that,
-            and in their `revocations`.
+            and in `revocations` and `has_tls`.
         cluster_id: The cluster whose state it is; empty if the node that took it did not record it.
         format_version: The version of the file's format.
         revocations: The revocations that a backup carries.
+        has_tls: Whether a backup records that its cluster had TLS.
     """
 
     index: int
@@ -87,6 +90,7 @@ class StoredSnapshot(msgspec.Struct, frozen=True):
     cluster_id: str = ""
     format_version: int = FORMAT_VERSION
     revocations: tuple[str, ...] = ()
+    has_tls: bool = False
 
     @property
     def meta(self) -> SnapshotMeta:
@@ -105,7 +109,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BackupHead(SnapshotHead, frozen=True, array_like=True):
-    """A head with revocations."""
+    """A head with the cluster's revocations, and with whether it had TLS."""
 
     revocations: tuple[Revocation, ...] = ()
     filler: bytes = b""
@@ -114,6 +118,7 @@ class BackupHead(SnapshotHead, frozen=True, array_like=True):
     So all later blocks and the checksum are those of the node's snapshot. The checksum names the origin of a restored
     node, which must depend neither on the revocations nor on the version that has restored it.
     """
+    has_tls: bool = False
 
 
 class Malformed(Exception):
@@ -140,11 +145,10 @@ class BlockWriter:
         cluster_id: str,
         *,
         is_exact: bool = False,
-        revocations: Collection[str] = (),
     ) -> bytes:
         version = FORMAT_EXACT if is_exact else FORMAT_VERSION
         head = SnapshotHead(version, index, term, configuration.encode(), cluster_id)
-        return with_revocations(MAGIC + self.block(_head_encoder.encode(head)), revocations)
+        return MAGIC + self.block(_head_encoder.encode(head))
 
     def block(self, payload: bytes) -> bytes:
         self._crc = block_crc(payload, self._crc)
@@ -154,23 +158,26 @@ class BlockWriter:
         return self.block(b"") + self.block(created_at.encode("ascii"))
 
 
-def with_revocations(begin: bytes, revocations: Collection[str]) -> bytes:
-    """Return the first bytes of a snapshot with these revocations in its head. They must have all of a checked head."""
-    if not revocations:
+def with_revocations(begin: bytes, revocations: Collection[str], *, has_tls: bool = False) -> bytes:
+    """Return the first bytes of a snapshot with a `BackupHead`. They must have all of a checked head."""
+    if not revocations and not has_tls:
         return begin
     length, crc = BLOCK.unpack_from(begin, len(MAGIC))
     start = len(MAGIC) + BLOCK.size
     head = _head_decoder.decode(begin[start : start + length])
-    head = msgspec.structs.replace(head, revocations=tuple(sorted(revocations)), filler=bytes(_CRC_BYTES))
+    head = msgspec.structs.replace(
+        head, revocations=tuple(sorted(revocations)), filler=bytes(_CRC_BYTES), has_tls=has_tls
+    )
     payload = _head_encoder.encode(head)
     filler = _filler_for(block_crc(payload, zlib.crc32(MAGIC)) ^ crc)
-    return MAGIC + BLOCK.pack(len(payload), crc) + payload[:-_CRC_BYTES] + filler + begin[start + length :]
+    payload = payload[: -_CRC_BYTES - _TAIL_BYTES] + filler + payload[-_TAIL_BYTES:]
+    return MAGIC + BLOCK.pack(len(payload), crc) + payload + begin[start + length :]
 
 
 def _filler_for(difference: int) -> bytes:
-    """Return the bytes that flip these bits of a CRC-32, if they replace zeros at the end of its data."""
+    """Return the bytes that flip these bits of a CRC-32, if they replace zeros before the tail of its data."""
     # A CRC is linear, so this runs its shift register backward.
-    for _ in range(8 * _CRC_BYTES):
+    for _ in range(8 * (_CRC_BYTES + _TAIL_BYTES)):
         if difference >> 31:
             difference = (difference ^ _CRC_POLYNOMIAL) << 1 | 1
         else:
@@ -299,6 +306,7 @@ def _stored(head: BackupHead, size: int, created_at: str, path: str, checksum: i
         head.cluster_id,
         head.format_version,
         head.revocations,
+        head.has_tls,
     )
 
 

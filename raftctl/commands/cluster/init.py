@@ -69,7 +69,8 @@ def init(
         bool | None,
         Opt(
             "--tls",
-            "Create certificates for the nodes and an admin. This is the default if --host is not loopback.",
+            "Create certificates for the nodes and an admin. This is the default if --host is not loopback, or if the "
+            "backup's cluster had TLS.",
             negative="--no-tls",
         ),
     ] = None,
@@ -110,6 +111,8 @@ def init(
         # Refuse before a backup on standard input is used up.
         raise _exists(plan, is_restore=restore is not None)
     with nullcontext() if restore is None else verified_backup(ctx, restore) as backup:
+        if tls is None and backup is not None and backup.had_tls:
+            tls = True
         if not paths.exists(plan.path) and _create(ctx, plan, backup, tls=tls, dry_run=dry_run):
             return
         if not if_not_exists:
@@ -225,7 +228,7 @@ def _tls_differences(file: ClusterFile, *, tls: bool | None) -> Iterator[str]:
         yield "--no-tls is given, but it uses TLS"
     required = [path for path in with_tls if NodeSettings.load(path / SETTINGS).tls_mode != "optional"]
     if tls and (plain := [node.name for node in file.nodes if node.data_dir not in required]):
-        yield f"--tls is given or follows from --host, but TLS is not required on {', '.join(plain)}"
+        yield f"--tls is given or follows from --host or the backup, but TLS is not required on {', '.join(plain)}"
 
 
 def _address(host: str, port: int) -> str:

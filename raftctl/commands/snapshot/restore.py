@@ -15,7 +15,7 @@ from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.recovery.new_id import indexes_to_skip
-from raftctl.snapshots.files import head_record, is_stream, level_of, machine_of, name_of, opened, sha256_of
+from raftctl.snapshots.files import had_tls, head_record, is_stream, level_of, machine_of, name_of, opened, sha256_of
 from raftctl.snapshots.restored_access import check_certificate, join_revocations, update_authority
 from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise, advise_shell
@@ -124,10 +124,10 @@ def restore(
             "if programs use locks, stop all nodes of the old cluster and wait for the longest TTL of a lock before "
             "you start the new cluster: until then, a holder may still be running"
         )
-    if stored.revocations and not machine and not os.path.exists(tls_dir_of(path) / "node.crt"):
+    if had_tls(stored) and not machine and not os.path.exists(tls_dir_of(path) / "node.crt"):
         ctx.output.warn(
-            f"the backup has revocations, but {tls_dir_of(path)} has no certificate: put it there before the start, "
-            "because a node without TLS admits everyone"
+            f"the backup's cluster had TLS, but {tls_dir_of(path)} has no certificate: put it there before the start, "
+            "or start with --credentials, because a node without TLS admits everyone"
         )
     ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
     if dry_run:

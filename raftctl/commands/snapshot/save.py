@@ -6,7 +6,7 @@ one. Its `entries_missing` is from the longest log that answers, and may include
 
 import os
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import chain
 from typing import Annotated, Final, NamedTuple
@@ -16,7 +16,6 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_MODE, REPLACE_FILE
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, fetch_view
-from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.local.atomic_write import check_target, destination, is_special, is_standard_output, refuse_terminal
 from raftctl.log.moment import ALL, AT, COMMITTED, require_one
@@ -42,7 +41,7 @@ from raftctl.snapshots.nodes import (
     snapshot_from_any_member,
     view_with_time_left,
 )
-from raftctl.snapshots.revocations import from_member, warn_of_gaps
+from raftctl.snapshots.revocations import from_cluster, from_member, warn_of_gaps
 from raftctl.store.revisions import REVISION
 from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import (
@@ -264,7 +263,7 @@ def _save_present(
             _save_from,
             ctx,
             cluster,
-            shared=survey(cluster, view).shared,
+            shared=from_cluster(cluster, view),
             barrier=barrier,
             target=target,
             existing=existing,
@@ -431,7 +430,7 @@ def _save_from(
     cluster: Cluster,
     member: Member,
     *,
-    shared: frozenset[str],
+    shared: Gathered,
     barrier: Barrier | None,
     target: _Target,
     existing: bool,
@@ -455,7 +454,7 @@ def _save_from(
     first = next(pieces)
     cluster.deadline = Deadline(ctx.timeout)
     gathered = from_member(cluster, member, shared)
-    rest = _backup_bytes(ctx, chain([first], pieces), member, gathered.revocations)
+    rest = _backup_bytes(ctx, chain([first], pieces), member, gathered)
     # Do not open a pipe before there is something to write: until then, another member can give the snapshot.
     begin, size_bytes = next(rest), 0
     try:
@@ -474,14 +473,14 @@ def _save_from(
 
 
 def _backup_bytes(
-    ctx: CommandContext, pieces: Iterator[SnapshotPiece], member: Member, revocations: Collection[str]
+    ctx: CommandContext, pieces: Iterator[SnapshotPiece], member: Member, gathered: Gathered
 ) -> Iterator[bytes]:
     """Give the checked bytes of a member's snapshot, with the revocations in its head."""
     reader, begin = BlockReader(), b""
     rest = (data for data, _ in checked(ctx, pieces, member, reader, "saving"))
     while reader.head is None:
         begin += next(rest)
-    yield with_revocations(begin, revocations)
+    yield with_revocations(begin, gathered.revocations, has_tls=gathered.has_tls)
     yield from rest
 
 

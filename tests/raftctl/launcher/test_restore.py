@@ -41,13 +41,15 @@ def port(tmp_path, monkeypatch):
     return first
 
 
-def save_backup(*revocations, index=12, cluster_id=OLD_CLUSTER, member="10.0.0.1:1"):
+def save_backup(*revocations, index=12, cluster_id=OLD_CLUSTER, member="10.0.0.1:1", has_tls=False):
     source = make_snapshot(Path("../source"), log_entries(12))
     members = make_configuration([1], contexts={1: encode_member_context("n1", member)})
     writer = SnapshotStore(Path("../store"), cluster_id=cluster_id).writer(index, source.term, members)
     for chunk in read_chunks(source, RealFilesystem()):
         writer.write(chunk)
-    Path("backup.snap").write_bytes(with_revocations(Path(writer.finish().path).read_bytes(), revocations))
+    Path("backup.snap").write_bytes(
+        with_revocations(Path(writer.finish().path).read_bytes(), revocations, has_tls=has_tls)
+    )
     shutil.rmtree("../source")
     shutil.rmtree("../store")
 
@@ -114,9 +116,20 @@ def test_revocations_stay_and_lock_nobody_out(cli, revoked, admin):
     assert (pki.access.revocations, pki.admins) == (set(revoked), [admin])
     assert all(map(pki.is_usable, pki.current.values()))
     assert load_contexts(config_path()).saved["new"].credentials == os.path.abspath(f"new/pki/{admin}")
-    assert "admits everyone" in cli("cluster init plain --restore backup.snap").err
+    assert "admits everyone" in cli("cluster init plain --restore backup.snap --no-tls").err
     for directory in ("new", "plain"):
         assert set(read_revocations(RealFilesystem(), f"{directory}/data/n3").revocations) == set(revoked)
+
+
+@pytest.mark.parametrize(("revoked", "has_tls"), [([], True), (["name:billing"], False)], ids=["recorded", "0.14.0"])
+def test_the_backup_of_a_cluster_with_tls_is_restored_with_tls_unless_that_is_declined(cli, revoked, has_tls):
+    save_backup(*revoked, has_tls=has_tls)
+    assert cli(f"{INIT} --dry-run -o json").json["tls"] is True
+    assert cli(INIT).code == cli(f"{INIT} --if-not-exists").code == 0
+    assert local_credentials(load_cluster_file("new/cluster.toml"))
+    assert "admits everyone" in cli("cluster init plain --restore backup.snap --no-tls").err
+    assert not local_credentials(load_cluster_file("plain/cluster.toml"))
+    assert cli("cluster init plain --restore backup.snap --if-not-exists").error == "E_EXISTS"
 
 
 @pytest.mark.long

@@ -11,6 +11,8 @@ import sys
 import pytest
 
 from raftctl.local.contexts import config_path, load_contexts
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.snapshot_file import read_head
 from tests.raftctl.data_dirs import log_entries, make_snapshot
 from tests.raftctl.launcher.real_demo import KILLED_AT_A_RENAME, Demo, kill, running, writer
 from tests.support.processes import neighboring_ports, python_module
@@ -24,23 +26,29 @@ def demo(cli, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("old", "new"), [("--tls", "--tls --nodes 2"), ("--tls", "--nodes 1"), ("", "--tls --nodes 5")]
+    ("old", "new"),
+    [("--tls", "--tls --nodes 2"), ("--tls", "--nodes 1"), ("--tls", "--no-tls --nodes 1"), ("", "--tls --nodes 5")],
 )
 def test_the_printed_steps_lead_to_the_copy_beside_the_running_cluster(demo, monkeypatch, old, new):
     demo.start(old)
-    demo.ask("kv put greeting hello")
+    first = demo.ask("kv put greeting hello -o json").json["revision"]
     demo.ask("kv put lock held --ttl 1h")
     monkeypatch.setenv("RAFTCTL_ENDPOINTS", demo.address(1))
     monkeypatch.setenv("RAFTCTL_CREDENTIALS", demo.credentials or "")
     current = load_contexts(config_path()).current
     with writer(demo):
         demo.ask("snapshot save backup.snap")
+        demo.ask(f"snapshot save past.snap --revision {first}")
+        assert {read_head(file, RealFilesystem()).has_tls for file in ("backup.snap", "past.snap")} == {bool(old)}
         made = demo.run(f"cluster init copy --restore backup.snap {new} --base-port {demo.port + 10}")
         assert "longest TTL" in made.err
         export = demo.run(f"{made.advice[0]} --timeout 60s").err.splitlines()[-1]
         later = demo.ask("kv put greeting old -o json").json["revision"]
     for assignment in shlex.split(export)[1:]:
         monkeypatch.setenv(*assignment.split("=", 1))
+    assert ("RAFTCTL_CREDENTIALS=" + os.path.abspath("copy/pki/admin") in shlex.split(export)) == (
+        "--no-tls" not in new
+    )
     assert [demo.run(f"kv get {key}").out for key in ("greeting", "lock")] == ["hello\n", "held\n"]
     assert demo.run("kv put greeting new -o json").json["revision"] > later
     monkeypatch.delenv("RAFTCTL_CREDENTIALS")

@@ -59,14 +59,15 @@ def carried(file: str = "b.snap") -> tuple[str, ...]:
     return read_head(file, FS).revocations
 
 
-@pytest.mark.parametrize("count", [1, 2, 17, REVOCATIONS_MAX])
-def test_revocations_change_only_the_head_of_a_snapshot(count: int) -> None:
+@pytest.mark.parametrize("has_tls", [False, True])
+@pytest.mark.parametrize("count", [0, 1, 2, 17, REVOCATIONS_MAX])
+def test_revocations_change_only_the_head_of_a_snapshot(count: int, has_tls: bool) -> None:
     plain = backup().read_bytes()
     listed = tuple(sorted(by_serial(f"{number:040X}") for number in range(count)))
     readers = BlockReader(), BlockReader()
-    assert readers[0].feed(plain) == readers[1].feed(with_revocations(plain, listed))
+    assert readers[0].feed(plain) == readers[1].feed(with_revocations(plain, listed, has_tls=has_tls))
     assert readers[1].checksum == readers[0].checksum
-    assert readers[1].stored("").revocations == listed
+    assert (readers[1].stored("").revocations, readers[1].stored("").has_tls) == (listed, has_tls)
 
 
 def test_a_changed_revocation_is_damage() -> None:
@@ -108,6 +109,26 @@ def test_a_backup_of_a_directory_has_its_list_and_its_file(cli: Cli, options: st
     data_dir("n1", LISTED[:1], LISTED[1:])
     got = cli(f"snapshot save b.snap --data-dir n1 {options} -o json")
     assert (carried(), got.json["size_bytes"]) == (LISTED, Path("b.snap").stat().st_size)
+
+
+@pytest.mark.parametrize("options", ["", "--revision 8"])
+@pytest.mark.parametrize(
+    ("files", "has_tls"),
+    [
+        ({}, False),
+        ({"tls/node.crt": ""}, True),
+        ({"tls-path": "/on/another/machine\n"}, True),
+        ({"node.toml": '[tls]\nmode = "optional"\n'}, True),
+        ({"tls/node.crt": "", "node.toml": '[tls]\nmode = "off"\n'}, False),
+    ],
+)
+def test_a_backup_of_a_directory_records_its_tls(cli: Cli, options: str, files: dict[str, str], has_tls: bool) -> None:
+    path = make_data_dir(Path("n1"))
+    for name, text in files.items():
+        (path / name).parent.mkdir(exist_ok=True)
+        (path / name).write_text(text)
+    assert cli(f"snapshot save b.snap --data-dir n1 {options}").code == 0
+    assert read_head("b.snap", FS).has_tls == has_tls
 
 
 @pytest.mark.parametrize(("file", "left"), [("revoked.json", LISTED[1:]), ("tls/access.toml", LISTED[:1])])
