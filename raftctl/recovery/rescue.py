@@ -40,27 +40,24 @@ class Protection(NamedTuple):
         files = [
             quote_path(Path(own, n)) for n in (data_files.SETTINGS, data_files.TLS) if own and exists(Path(own, n))
         ]
+        found = []
         if files:
-            present = Path(self.pki, ACCESS_FILE)
-            newer = (
-                [f"cp -p {quote_path(present)} {tls}/"]
-                if exists(Path(own, data_files.TLS)) and _may_exist(present)
-                else []
-            )
-            return [f"cp -Rp {' '.join(files)} {quote(target)}/", *newer]
-        if not self.mode:
-            return []
-        # With this setting, a node without its certificate does not start. Without the setting, it might
-        # admit everybody.
-        text = f'\\n[tls]\\nmode = "{self.mode}"\\n'
-        found = [f"printf {quote(text)} >> {quote(f'{target}/{data_files.SETTINGS}')}"]
-        if self.mode != "off":
+            found.append(f"cp -Rp {' '.join(files)} {quote(target)}/")
+        elif self.mode:
+            # With this setting, a node without its certificate does not start. Without the setting, it might
+            # admit everybody.
+            text = f'\\n[tls]\\nmode = "{self.mode}"\\n'
+            found.append(f"printf {quote(text)} >> {quote(f'{target}/{data_files.SETTINGS}')}")
+        # Prefer the authority's file, because a copy may lack the last revocations.
+        lists = [Path(self.pki, ACCESS_FILE)]
+        if not (own and exists(Path(own, data_files.TLS))):
+            if self.mode in ("", "off"):
+                return found
+            # The node is lost, or has run with --credentials.
             found.append(f"cp -Rp {quote_path(Path(self.pki, name))} {tls}")
-            # Use the authority's file, because a copy may lack the last revocations.
-            lists = [Path(self.pki, ACCESS_FILE)]
             lists += [Path(path, data_files.TLS, ACCESS_FILE) for path in self.directories.values()]
-            if access := next((path for path in lists if _may_exist(path)), None):
-                found.append(f"cp -p {quote_path(access)} {tls}/")
+        if access := next((path for path in lists if _may_exist(path)), None):
+            found.append(f"cp -p {quote_path(access)} {tls}/")
         return found
 
 
@@ -139,8 +136,8 @@ def rescue_steps(
     if best.state == DAMAGED:
         save += " --accept-damage"
     for other in survivors:
-        # The node with the longest log may have missed a revocation.
-        if other is not best and other.cluster_id == best.cluster_id and other.revoked.revocations:
+        # The node with the longest log may have missed a revocation. A damaged directory may name no cluster.
+        if other is not best and other.revoked.revocations:
             save += f" --revocations-from {quote(other.data_dir)}"
     nodes = [
         ClusterNode(v.id, v.name, v.address or NO_ADDRESS, Path(data_files.LOCAL_DATA, v.name))
@@ -167,6 +164,8 @@ def rescue_steps(
             + ("." if is_here else ", here and in what follows."),
             (f"cat > {quote(cluster_file)} <<'END'\n{text}END",),
         ),
+        # These files come first, so that the restore joins their revocations, and checks the certificates.
+        *_protect(read_protection(survivors, [n.address for n in nodes if n.address != NO_ADDRESS]), folder, nodes),
         RescueStep(
             make,
             tuple(
@@ -174,7 +173,6 @@ def rescue_steps(
                 for n in nodes
             ),
         ),
-        *_protect(read_protection(survivors, [n.address for n in nodes if n.address != NO_ADDRESS]), folder, nodes),
         *_outwait_locks(survivors),
         *_start(places, folder, [n.name for n in nodes]),
     ]
@@ -256,7 +254,11 @@ def _at(host: str, command: str) -> str:
 
 def _protect(protection: Protection, folder: str, nodes: Sequence[ClusterNode]) -> list[RescueStep]:
     """Return the step that copies settings and TLS files to the new nodes, if they need any."""
-    commands = [c for node in nodes for c in protection.commands(node.name, f"{folder}/{node.data_dir}")]
+    commands = []
+    for node in nodes:
+        target = f"{folder}/{node.data_dir}"
+        if own := protection.commands(node.name, target):
+            commands += [f"mkdir -p -m 700 {quote(target)}", *own]
     purpose = "Install the nodes' settings and certificates."
     if any(f" {PKI}/" in command for command in commands):
         purpose += f" Replace {PKI} with the CA directory."

@@ -96,7 +96,8 @@ def read_survivor(
     except (DataDirError, StorageError) as error:
         if permission_denied(error):
             raise
-        return Survivor(data_dir, UNUSABLE, (error.reason if isinstance(error, DataDirError) else str(error),))
+        reason = error.reason if isinstance(error, DataDirError) else str(error)
+        return Survivor(data_dir, UNUSABLE, (reason,), revoked=revocations_in_directory(data_dir))
 
 
 def _read(data_dir: str, reader: DataDirReader, reads_ttls: bool) -> Survivor:

@@ -1,5 +1,6 @@
 """Gathers the revocations that a backup carries. They are the present ones, even for an earlier state."""
 
+import os
 from collections.abc import Callable, Sequence
 
 from raftctl.cluster.connection import Cluster
@@ -10,6 +11,8 @@ from raftctl.output.text import escape_text
 from raftctl.snapshots.nodes import ask_member
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.dispatch.discovery import SILENT_S
+from raftnode.config.data_files import REVOKED
+from raftnode.config.paths import exists
 from raftnode.wire.client import GetRevocations
 lazy from raftctl.offline.data_dir import storage_errors
 lazy from raftnode.storage.data_dir import DataDirError, read_identity
@@ -38,7 +41,8 @@ def from_directories(data_dirs: Sequence[str]) -> Gathered:
     cluster_ids: dict[str, str] = {}
     for data_dir in data_dirs:
         with storage_errors():
-            check_place(data_dir, RealFilesystem())
+            if not exists(os.path.join(data_dir, REVOKED)):
+                check_place(data_dir, RealFilesystem())
             if cluster_id := _cluster_id(data_dir):
                 cluster_ids[data_dir] = cluster_id
     if len(set(cluster_ids.values())) > 1:

@@ -424,6 +424,13 @@ def test_the_new_nodes_admit_whom_the_old_ones_admitted(tmp_path: Path, cli: Cli
         assert f"cp -p {tmp_path}/pki/access.toml {directory}/tls/" in recover(cli, left)["commands"], "the present one"
 
 
+def test_a_survivor_that_ran_with_credentials_gets_its_certificate_from_the_ca(tmp_path: Path, cli: Cli) -> None:
+    left = make_data_dir(tmp_path / "data" / "n1")
+    (left / "tls-path").write_text("/on/another/machine\n")
+    (left / "node.toml").touch()
+    assert "cp -Rp PKI/n1 demo-recovered/data/n1/tls" in recover(cli, left)["commands"]
+
+
 @pytest.mark.parametrize(("address", "mode"), [("10.0.0.1:7001", "off"), ("127.0.0.1:7001", "")])
 def test_a_cluster_without_tls_stays_so(tmp_path: Path, address: str, mode: str) -> None:
     """recover: beyond loopback, a new node needs a setting for that."""

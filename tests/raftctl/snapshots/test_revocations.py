@@ -150,6 +150,22 @@ def test_recover_joins_the_lists_of_the_survivors(cli: Cli) -> None:
     assert carried(words[3]) == ("name:a", "name:b", "name:c")
 
 
+def test_recover_joins_the_lists_of_the_ca_and_of_a_directory_without_data(cli: Cli) -> None:
+    data_dir("n1", ("name:a",))
+    Path("n2").mkdir()
+    write_revocations(FS, "n2", ["name:b"])
+    for line in ("tls init --name demo", "tls node n1 n2 n3"):
+        assert cli(line).code == 0
+    open_pki("pki").add_revocations(["name:c"])
+    for command in cli("recover n1 n2 -o json").json["commands"]:
+        if command.startswith("raftctl snapshot"):
+            assert cli(command.removeprefix("raftctl ")).code == 0
+        elif command.startswith(("mkdir", "cat", "cp", "printf")):
+            subprocess.run(command, shell=True, check=True)
+    for name in ("n1", "n2"):
+        assert read_revocations(FS, f"demo-recovered/data/{name}").revocations == ("name:a", "name:b", "name:c")
+
+
 def test_the_revocations_of_another_cluster_are_refused(cli: Cli) -> None:
     data_dir("n1")
     make_data_dir(Path("other"), cluster_id="other")
