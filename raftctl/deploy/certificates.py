@@ -45,7 +45,8 @@ def with_admin(pki: Pki, facts: Facts, wishes: Wishes) -> Facts:
 
 def with_certificates(pki: Pki, facts: Facts) -> Facts:
     """Return the facts with what pki/ has, and how the machines differ from it."""
-    facts = replace(facts, cannot_sign=_signing_obstacle(pki, facts))
+    unfiled = facts.shared_revocations - pki.access.revocations
+    facts = replace(facts, cannot_sign=_signing_obstacle(pki, facts), unfiled=unfiled)
     if not pki.exists:
         return facts
     own, reports = _authorities(pki), related_reports(facts)
@@ -60,7 +61,6 @@ def with_certificates(pki: Pki, facts: Facts) -> Facts:
         facts,
         certificates=issued_files(pki, facts.state.lost_authorities, facts.admin),
         revoked=pki.access.revoked_serials,
-        unfiled=facts.shared_revocations - pki.access.revocations,
         newer={name: place for name, (place, text) in services.items() if _is_newer(pki, name, text)},
         distrusting=tuple(host for host, report in reports.items() if own - _blocks(report.authorities)),
     )

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
+from raftctl.deploy.lineage import access_in
 from raftctl.deploy.lost_keys import is_listed, missing_keys, reuse_warning, silence_warning
 from raftctl.deploy.read_only import check_writable, may_stay_enabled, reboot_warning
 from raftctl.deploy.revisions import is_refused
@@ -21,7 +22,9 @@ from raftctl.deploy.steps import Do, Plan, Planner
 from raftctl.deploy.versions import programs_of
 from raftnode.cli_common.advice import advise_shell, completed, join
 from raftnode.cli_common.errors import RefusedError
+from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.cluster_file import ClusterFile, derived_id
+from raftnode.config.data_files import REVOKED
 from raftnode.wire.revocations import by_serial
 
 
@@ -72,6 +75,7 @@ class FoundingPlanner(Planner):
         """Plan a cluster from a backup, or from the best surviving directory."""
         facts, plan, recovers = self.facts, self.plan, self.wishes.recover
         check_writable(facts)
+        self._check_revocations()
         source = self.wishes.recorded_source
         begun = facts.state.founding if facts.state.founding and facts.state.founding.source == source else None
         if facts.has_old_quorum:
@@ -110,6 +114,23 @@ class FoundingPlanner(Planner):
             f"replace cluster {facts.file.name}{where} with a new one from {origin}, without any later write"
         )
         return self._start()
+
+    def _check_revocations(self) -> None:
+        """Warn of each unreadable file of revocations. Raises RefusedError if no copy of the members' list is left."""
+        reports = self.facts.data_reports
+        damaged = [f"{REVOKED} on {host}" for host, report in reports.items() if report.has_damaged_list]
+        if damaged and len(damaged) == len(reports):
+            raise RefusedError(
+                f"cannot read {', '.join(damaged)}",
+                "the new cluster could admit revoked clients",
+                "bring back another member's machine; or delete that file, and repeat each revocation since the backup",
+            )
+        for host, report in reports.items():
+            if report.access and not access_in(report.access).digest:
+                damaged.append(f"{ACCESS_FILE} on {host}")
+        self.plan.notes += [
+            f"warning: cannot read {file}, so a revocation that only it has is lost" for file in damaged
+        ]
 
     def _lock_out_lost_disks(self) -> None:
         """Revoke the keys on the disks that the new cluster lacks, and warn of the keys that must stay valid."""

@@ -377,6 +377,13 @@ def test_a_revocation_holds(boot: Boot, ops: Machine) -> None:
     assert_refused(*clients)
     assert "changed: false" in ops.type(DEPLOY)
 
+    ops.type("cd prod; raftctl tls client thief --role writer; raftctl snapshot save ~/earlier.snap")
+    assert len(admitting(ops, "thief", nodes)) == 6
+    step("revoke on a machine, without pki/", n1, "sudo raftctl tls revoke thief")
+    ops.type("! grep thief prod/pki/access.toml")
+    step("restore an earlier backup", ops, f"{DEPLOY} --restore earlier.snap --yes")
+    assert_refused(*clients, "thief")
+
     # The revoked clients keep their certificates, and learn of the new CA.
     for number, line in enumerate(blocks(OPERATIONS["tls"].partition("## Rotate the CA")[2], "sh")[0].splitlines()):
         step(line.partition("  #")[0].strip(), ops, f"cd prod; {line}")

@@ -1,5 +1,6 @@
 """`raftctl deploy` and the members' shared revocations, on the machines of loopback.py."""
 
+import re
 import shutil
 import time
 from pathlib import Path
@@ -9,9 +10,10 @@ from typing import Any
 import pytest
 
 from raftctl.deploy import runner
+from raftctl.deploy.steps import DeployStep, Do
 from raftctl.pki import open_pki
 from raftnode.storage.filesystem import RealFilesystem
-from raftnode.storage.revocation_file import read_revocations
+from raftnode.storage.revocation_file import read_revocations, write_revocations
 from raftnode.wire.revocations import by_serial
 from tests.deployment.loopback import FIRST, Loopback
 
@@ -108,6 +110,76 @@ def test_a_restore_keeps_the_revocations_and_admits_its_admin(site: Loopback, ha
     assert site.raftctl("kv get key")["value"] == "value"
     assert "name:admin" in shared(site, 2) & open_pki("prod/pki").access.revocations
     assert site.deploy()["steps"] == []
+
+
+def back_up_and_revoke(site: Loopback) -> None:
+    """Only the members' list gets the revocation."""
+    site.raftctl("snapshot save backup.snap")
+    as_colleague(site, "tls revoke billing --unknown")
+
+
+@pytest.fixture
+def first_lists(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> list[set[str]]:
+    """Gets the list of n1 before each start."""
+    found, take = [], runner.Runner.take
+
+    def look_and_take(self: runner.Runner, step: DeployStep) -> None:
+        if step.action is Do.START:
+            found.append(shared(site))
+        take(self, step)
+
+    monkeypatch.setattr(runner.Runner, "take", look_and_take)
+    return found
+
+
+@pytest.mark.parametrize("identity", ["intact", "damaged"])
+def test_the_restore_of_an_earlier_backup_starts_with_the_list(
+    site: Loopback, first_lists: list[set[str]], identity: str
+) -> None:
+    site.form(1)
+    back_up_and_revoke(site)
+    if identity == "damaged":
+        site.systemctl(1, "stop raftnode.service")
+        (site.data(1) / "identity.json").write_text("damaged")
+    site.deploy("--restore backup.snap --yes")
+    assert first_lists == [set(), {"name:billing"}]
+
+
+def test_a_revocation_during_a_restore_is_kept(
+    site: Loopback, first_lists: list[set[str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.form(1)
+    site.raftctl("snapshot save backup.snap")
+    take = runner.Runner.take
+
+    def take_and_revoke(self: runner.Runner, step: DeployStep) -> None:
+        take(self, step)
+        if step.action is Do.STOP:
+            write_revocations(RealFilesystem(), str(site.data(1)), ["name:billing"])
+
+    monkeypatch.setattr(runner.Runner, "take", take_and_revoke)
+    assert site.deploy("--restore backup.snap --yes", 7)["code"] == "E_STALE"
+    site.deploy("--restore backup.snap --yes")
+    assert first_lists == [set(), {"name:billing"}]
+
+
+@pytest.mark.long
+def test_a_restore_names_each_unreadable_list_and_needs_an_intact_one(site: Loopback) -> None:
+    site.form(1, 2)
+    back_up_and_revoke(site)
+    for number in (1, 2):
+        site.systemctl(number, "stop raftnode.service")
+    intact = (site.data(2) / "revoked.json").read_bytes()
+    for number, file in ((1, "revoked.json"), (2, "revoked.json"), (1, "tls/access.toml")):
+        (site.data(number) / file).write_text("damaged")
+    site.deploy("--restore backup.snap --yes", 6)
+    (site.data(2) / "revoked.json").write_bytes(intact)
+    notes = " ".join(site.deploy("--restore backup.snap --yes")["notes"])
+    assert re.findall(r"cannot read (\S+) on ([\d.]+)", notes) == [
+        ("revoked.json", "127.0.0.1"),
+        ("access.toml", "127.0.0.1"),
+    ]
+    assert shared(site) == {"name:billing"}
 
 
 @pytest.mark.long
