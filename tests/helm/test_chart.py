@@ -163,6 +163,17 @@ def test_a_restore_is_rendered_only_on_request_and_never_in_an_upgrade() -> None
     assert "only for `helm template`" in helm_template(*RESTORE, options=("--is-upgrade",)).stderr
 
 
+def test_a_restore_finds_the_revocations_of_the_secrets_beside_its_certificate() -> None:
+    pod = pod_of(render(*RESTORE)["Job/db-restore"])
+    (container,), (volume,) = pod["containers"], [each for each in pod["volumes"] if each["name"] == "tls"]
+    assert {"name": "RAFTCTL_CREDENTIALS", "value": "/tls/db-0"} in container["env"]
+    assert {"name": "tls", "mountPath": "/tls"} in container["volumeMounts"]
+    secrets = [source["secret"] for source in volume["projected"]["sources"]]
+    paths = {item["path"]: secret["name"] for secret in secrets for item in secret["items"]}
+    assert (paths["db-0/access.toml"], paths["db-0/revoked.json"]) == ("db-0", "db-revoked")
+    assert all(secret["optional"] for secret in secrets)
+
+
 def test_every_job_has_a_deadline_beyond_the_timeouts_of_its_commands() -> None:
     jobs = [it for it in render(*RESTORE).values() if it["kind"] in ("Job", "CronJob")]
     assert len(jobs) == 7

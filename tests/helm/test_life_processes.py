@@ -144,7 +144,7 @@ class Life(Operator):
         options = f"-e {self.endpoint('raft-1')} --credentials pki/intern"
         with self.start(f"timeout 5m raftctl kv watch mark {options}", stdout=subprocess.DEVNULL) as watch:
             self.wait_for(f"{RAFTCTL} clients | grep intern")
-            self.type(documented("--unknown").replace("billing", "intern"))
+            self.type(documented("tls revoke billing").splitlines()[0].replace("billing", "intern"))
             self.check_refused("intern", 3)
             assert watch.wait(STEP_SECONDS) == EXIT_NOT_ALLOWED
         self.delete_all_pods()
@@ -173,6 +173,32 @@ class Life(Operator):
         for holder, code in (("raft-3", 0), ("raft-4", EXIT_NOT_ALLOWED), ("raft-4-gateway", EXIT_NOT_ALLOWED)):
             line = f"raftctl whoami -e {self.endpoint('raft-0')} --credentials pki/{holder}"
             assert self.attempt(line).returncode == code
+
+    def revoke_and_restore_an_earlier_backup(self) -> None:
+        """Only the Secrets of the pods have the revocation of thief, and only the old volumes that of spy."""
+        for client in ("thief", "spy", "guest"):
+            self.type(f"raftctl tls client {client} --role writer")
+            self.type(f"raftctl kv put mark {client} -e {self.endpoint('raft-0')} --credentials pki/{client}")
+        self.writer.stop()
+        self.type(documented("kubectl create job"))
+        backup = self.fetch_backups()[-1]
+        in_a_pod, in_pki = documented("tls revoke billing").splitlines()
+        self.type(in_a_pod.replace("billing", "spy"))
+        self.type(documented("raft-revoked"))
+        self.type(in_a_pod.replace("billing", "thief"))
+        self.type(in_pki.replace("billing", "thief"))
+        self.type(documented("kubectl create secret"))
+
+        self.type(documented("helm uninstall"))
+        assert "restored raft-0" in self.restore(backup.name)
+        self.type(documented("--field-selector"))
+        self.settle(3)
+        for client in ("thief", "spy"):
+            self.check_refused(client, 3)
+        for pod in self.pods():
+            stored = json.loads(self.type(f"kubectl exec {pod} -- cat /data/revoked.json"))
+            assert stored["content"]["revocations"] == ["name:spy", "name:thief"]
+        self.writer.start()
 
     def shrink_with_helm(self) -> None:
         self.type(self.scale(3))
@@ -420,6 +446,10 @@ def test_a_revocation_holds_and_shrinking_locks_no_pod_out(tmp_path: Path) -> No
         Life.grow_with_the_same_secrets,
         Life.retire_two_pods,
     )
+
+
+def test_a_revocation_outlasts_the_restore_of_an_earlier_backup(tmp_path: Path) -> None:
+    live(tmp_path, Life.install, Life.revoke_and_restore_an_earlier_backup)
 
 
 def test_the_rendered_chart_can_be_applied_again(tmp_path: Path) -> None:

@@ -2,6 +2,9 @@
 Restores a backup as a cluster of pod 0 alone. The other pods then join it, as after a lost volume.
 
 A pod can mount only volumes of one zone. So the Job brings the new claim of pod 0, which is then made near the backups.
+
+The old volumes are deleted, so the revocations since the backup come from Secrets: the access.toml in that of pod 0,
+and an old node's revoked.json in NAME-revoked.
 */}}
 {{- if and (include "raft.enabled" .) .Values.restore }}
 {{- $name := include "raft.name" . }}
@@ -41,7 +44,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: restore
-          {{- include "raft.container" . | nindent 10 }}
+          {{- include "raft.raftctl" . | nindent 10 }}
           command:
             - raftctl
             - snapshot
@@ -54,7 +57,13 @@ spec:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /config}
             - {name: backups, mountPath: /backups, readOnly: true}
+            - {name: tls, mountPath: /tls}
       volumes:
+        - {{- include "raft.raftctlVolume" . | nindent 10 }}
+              - secret:
+                  name: "{{ $name }}-revoked"
+                  optional: true
+                  items: [{key: revoked.json, path: "{{ $name }}-0/revoked.json"}]
         - {name: data, persistentVolumeClaim: {claimName: "data-{{ $name }}-0"}}
         - {name: backups, persistentVolumeClaim: {claimName: "{{ $name }}-backups"}}
         - name: config
