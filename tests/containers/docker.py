@@ -31,6 +31,12 @@ def set_command(image: Image, given: argparse.Namespace) -> None:
     image.command = given.rest or image.command
 
 
+def add_mount(container: Container, given: argparse.Namespace) -> None:
+    if given.v:
+        source, target, mode = given.v.split(":")
+        container.mounts.append(Mount(source, target, mode == "ro"))
+
+
 def run(words: list[str]) -> int:
     given = parse(words, "--rm --detach", "--name -p -v --network --user --entrypoint")
     container = Container(given.name or uuid.uuid4().hex, Image.named(given.subject))
@@ -43,9 +49,7 @@ def run(words: list[str]) -> int:
     if given.p:
         host, published, port = given.p.split(":")
         container.ports.append((host, int(published), int(port)))
-    if given.v:
-        source, target, mode = given.v.split(":")
-        container.mounts.append(Mount(source, target, mode == "ro"))
+    add_mount(container, given)
     if not given.detach:
         return container.run()
     container.start()
@@ -53,9 +57,10 @@ def run(words: list[str]) -> int:
 
 
 def compose_run(words: list[str]) -> int:
-    given = parse(words, "--rm -T", "--entrypoint")
+    given = parse(words, "--rm -T", "-v --entrypoint")
     container = Project().container(given.subject)
     container.name, container.ports = uuid.uuid4().hex, []
+    add_mount(container, given)
     set_command(container.image, given)
     return container.run()
 

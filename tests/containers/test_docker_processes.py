@@ -2,10 +2,12 @@
 
 import json
 import re
+import time
 
 import pytest
 import yaml
 
+from raftctl.recovery.dated_id import dated_id
 from tests.containers.compose import read_project
 from tests.containers.host import running_host
 from tests.support.checkout import copy_checkout
@@ -186,6 +188,22 @@ def test_the_nodes_and_the_service_work_after_an_admin_is_revoked(host, compose)
     assert compose(leaked) == "9\n"
     compose(f"{RAFTCTL} tls client other --role admin {PKI}; {RAFTCTL} tls revoke compose; {UP}")
     assert compose(f"{RAFTCTL} kv get a") == "2\n"
+
+
+@pytest.mark.long
+def test_a_revoked_program_stays_out_after_the_restore_of_an_earlier_backup(host, compose):
+    thief = f"{RAFTCTL} kv put a garbage --credentials /cluster/pki/billing"
+    compose(f"{UP}; {RAFTCTL} tls client billing --role writer {PKI}; {RAFTCTL} kv put a 1")
+    compose(f"{RAFTCTL} snapshot save backup.snap; {thief}; {RAFTCTL} tls revoke billing")
+    (restore,) = [block for block in blocks((ROOT / "docs/reference/restore.md").read_text(), "sh") if UP in block]
+    file = host.home / "source" / EXAMPLE / "cluster.toml"
+    before = file.read_text()
+    file.write_text(before.replace("[cluster]", f'[cluster]\nid = "{dated_id(time.time())}"'))
+    try:
+        compose(restore)
+        assert compose(f"{thief} || echo $?; {RAFTCTL} kv get a") == "9\n1\n"
+    finally:
+        file.write_text(before)
 
 
 @pytest.mark.long
