@@ -128,22 +128,20 @@ class AddressBook:
             self._members = configuration, ids
         return self._members[1]
 
-    def is_member(self, node: NodeId) -> bool:
-        """Return whether a node is a member, as far as this node knows. It may not have its own addition yet.
+    @property
+    def possible_configurations(self) -> list[Configuration]:
+        """The newest configuration, and the one before it for as long as the newest may be rolled back."""
+        node = self._node
+        before = node.status().configuration_index - 1
+        may_return = node.commit_index <= before and node.knows_configuration_at(before)
+        return [node.configuration, node.configuration_at(before)] if may_return else [node.configuration]
 
-        A node stays a member until its removal is committed, because the removal may be rolled back.
-        """
-        configuration = self._node.configuration
-        holds = configuration.holds(node) or self._is_being_removed(node)
+    def is_member(self, node: NodeId) -> bool:
+        """Return whether a node is a member, or its removal is not committed. This one may not have its addition yet."""
+        holds = any(configuration.holds(node) for configuration in self.possible_configurations)
         if node != self.identity.node_id:
             return holds
-        return not self.is_removed and (holds or node > configuration.highest_id)
-
-    def _is_being_removed(self, node: NodeId) -> bool:
-        core = self._node
-        before = core.status().configuration_index - 1
-        is_uncommitted = core.commit_index <= before
-        return is_uncommitted and core.knows_configuration_at(before) and core.configuration_at(before).holds(node)
+        return not self.is_removed and (holds or node > self._node.configuration.highest_id)
 
     def name_of(self, node: NodeId | None) -> str | None:
         """Return a member's name; its id as text if its name is not known; None for None."""

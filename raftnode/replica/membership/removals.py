@@ -63,12 +63,9 @@ class Removals(Component):
 
         This node's own gateway is always admitted, because a node that joins may not have its addition yet.
         """
-        node, names = self._node, {self._address_book.own_name, *self._address_book.members}
-        # Not the applied configuration: after a restart, it has removed members until the log is applied again.
-        if node.knows_configuration_at(node.commit_index):
-            committed = node.configuration_at(node.commit_index)
-            names.update(member_context(committed, member).name for member in committed.members())
-        self._process.enforce_members(frozenset(names))
+        book = self._address_book
+        names = (member_context(each, node).name for each in book.possible_configurations for node in each.members())
+        self._process.enforce_members(frozenset((book.own_name, *names)))
 
     def is_expected(self, peer: NodeId, answer: Welcome | Rejected) -> bool:
         """Return whether this is the first refusal of `peer` since its removal, which tells it of the removal."""
