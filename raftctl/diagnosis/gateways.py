@@ -28,8 +28,8 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         code, name, fact = problem.code, problem.subject, problem.fact
         if code == REMOVED:
             stop = facts.remedies.stop_removed_gateway(gateway.url)
-            revoke = "unless the removal has revoked its certificate, it can still read and write all keys"
-            yield Finding(Severity.WARNING, code, name, fact, evidence=(revoke,)).with_step(stop)
+            access = "unless the nodes require TLS and refuse its certificate, it can still read and write all keys"
+            yield Finding(Severity.WARNING, code, name, fact, evidence=(access,)).with_step(stop)
             continue
         is_down = code == f"gateway.{DOWN}"
         node = facts.target(name)
