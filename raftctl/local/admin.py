@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from raftnode.config.settings import SettingsError
-from raftnode.wire.identity import Caller, revocations_of
+from raftnode.wire.identity import Caller
 lazy from raftctl.offline.revocations import revocations_in_directory
 lazy from raftnode.config.access_file import ACCESS_FILE, AccessList
 lazy from raftnode.wire.tls import Credentials, CredentialsError, TlsError
@@ -43,8 +43,7 @@ def _is_valid_admin(directory: Path, revoked: Set[str]) -> bool:
         certificate = Credentials(directory).certificate
         certificate.check_dates(time.time())
         caller = Caller(certificate.identity, serial=certificate.serial)
-        if "admin" not in caller.identity.roles or not revoked.isdisjoint(revocations_of(caller)):
-            return False
-        return not AccessList.load(directory.parent / ACCESS_FILE).is_revoked(caller)
+        access = AccessList.load(directory.parent / ACCESS_FILE)
+        return "admin" in caller.identity.roles and not access.is_revoked(caller, revoked)
     except CredentialsError, SettingsError, TlsError:
         return False

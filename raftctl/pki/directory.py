@@ -33,7 +33,7 @@ from raftnode.config.access_file import ACCESS_FILE, AccessList, Token, render_r
 from raftnode.storage.directory import pass_to_owner
 from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
-from raftnode.wire.identity import CLIENT, NODE, Caller, Identity, revocations_of
+from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
 from raftnode.wire.revocations import by_name
 from raftnode.wire.rights import options_for
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, CredentialsError, TlsError
@@ -280,7 +280,7 @@ class Pki:
 
     def revokes(self, caller: Caller) -> bool:
         """Return whether a caller is revoked, in access.toml or by what `learn()` was given."""
-        return self.access.is_revoked(caller) or not self._shared.isdisjoint(revocations_of(caller))
+        return self.access.is_revoked(caller, self._shared)
 
     def revokes_name(self, name: str) -> bool:
         """Return the same for every client with this name."""

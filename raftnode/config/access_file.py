@@ -23,7 +23,7 @@ import datetime
 import hashlib
 import hmac
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -44,6 +44,7 @@ from raftnode.wire.identity import (
     format_prefix,
     parse_prefix,
     parse_serial,
+    revocations_of,
     with_read_prefixes,
 )
 from raftnode.wire.revocations import by_name, by_serial, digest_of, is_serial, key_and_value
@@ -142,9 +143,10 @@ class AccessList:
             if token.sha256 == caller.sha256
         )
 
-    def is_revoked(self, caller: Caller) -> bool:
-        """Return whether this caller's serial number or name was revoked. Nodes are revoked by serial only."""
-        return caller.serial in self.revoked_serials or self.revokes_name_of(caller.identity)
+    def is_revoked(self, caller: Caller, shared: Set[str] = frozenset()) -> bool:
+        """Return whether this file or the members' list, `shared`, revokes a caller's serial number or name."""
+        is_listed = caller.serial in self.revoked_serials or self.revokes_name_of(caller.identity)
+        return is_listed or not shared.isdisjoint(revocations_of(caller))
 
     def revokes_name_of(self, identity: Identity) -> bool:
         """Return whether all certificates and tokens with this name are revoked; False for a node."""

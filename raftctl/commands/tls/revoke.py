@@ -55,9 +55,7 @@ def revoke(
     Example: raftctl tls revoke billing -f demo/cluster.toml
     """
     if from_file and (which is not None or unknown or offline):
-        raise UsageError(
-            "--from-file takes no argument, --unknown or --offline", "nothing was revoked", "give only one"
-        )
+        raise UsageError("--from-file takes no argument, --unknown or --offline", "nothing was done", "give only one")
     if which is None and not from_file:
         advice = "give a name or a serial number; put -- before a value that begins with a dash"
         raise UsageError("it is not clear what to revoke", "nothing was revoked", advice)

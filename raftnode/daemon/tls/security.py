@@ -24,7 +24,7 @@ from raftnode.wire.hello import (
     REJECT_TLS_NAME,
     REJECT_TLS_REQUIRED,
 )
-from raftnode.wire.identity import NODE, Caller, revocations_of
+from raftnode.wire.identity import NODE, Caller
 from raftnode.wire.revocations import RevocationStatus, by_name, digest_of
 from raftnode.wire.tls import SOON_S, Certificate, Credentials, TlsError
 
@@ -51,8 +51,7 @@ def ends_soon(caller: Caller, certificate: Certificate | None, now: float) -> bo
 
 def is_revoked(certificate: Certificate, access: AccessList, shared: frozenset[str]) -> bool:
     """Return whether access.toml or the members' list revokes a certificate."""
-    caller = Caller(certificate.identity, serial=certificate.serial)
-    return access.is_revoked(caller) or not shared.isdisjoint(revocations_of(caller))
+    return access.is_revoked(Caller(certificate.identity, serial=certificate.serial), shared)
 
 
 class _Ending(NamedTuple):
@@ -129,7 +128,7 @@ class Security:
 
     def _revocation_cause(self, caller: Caller) -> str:
         """Return DENIED_NAME or DENIED_CERTIFICATE if either source revokes the caller; else an empty string."""
-        if not self._access.is_revoked(caller) and self._shared.isdisjoint(revocations_of(caller)):
+        if not self._access.is_revoked(caller, self._shared):
             return ""
         identity = caller.identity
         is_name_shared = identity.kind != NODE and by_name(identity.name) in self._shared

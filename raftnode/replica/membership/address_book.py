@@ -137,7 +137,7 @@ class AddressBook:
         return [node.configuration, node.configuration_at(before)] if may_return else [node.configuration]
 
     def is_member(self, node: NodeId) -> bool:
-        """Return whether a node is a member, or its removal is not committed. This one may not have its addition yet."""
+        """Return whether a node is a member, until its removal is committed. This one may lack its own addition."""
         holds = any(configuration.holds(node) for configuration in self.possible_configurations)
         if node != self.identity.node_id:
             return holds
