@@ -24,8 +24,8 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.data_files import REVOKED
 from raftnode.config.settings import SettingsError
 from raftnode.config.tls_path import tls_dir_of
-from raftnode.core.errors import StorageError
 from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.inspect import StorageError
 from raftnode.storage.revocation_file import read_revocations
 from raftnode.wire.counted import counted
 from raftnode.wire.files import expand_home
