@@ -193,15 +193,14 @@ trap 'rm -rf "$work"' EXIT
 install_programs
 check_programs "$python"
 if [ "$goal" = install-only ]; then exit 0; fi
-restore() { # further options
-  if [ -e "$credentials/node.key" ]; then local -x RAFTCTL_CREDENTIALS=$credentials; fi
-  raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data" "$@" 2>&1
-}
-restores=no
+restores=no given=${RAFTCTL_CREDENTIALS:-}
+# A restore also keeps the revocations in that directory.
+if [ -e "$credentials/node.key" ]; then given=$credentials; fi
 if [ -n "$backup" ] && [ "$kind" = voter ] && [ $join = no ] && [ ! -e "$data/identity.json" ]; then
   restores=yes
   # A refusal must name the operator's file, and come before that replaces the machine's copy.
-  said=$(restore --dry-run) || { code=$?; printf '%s\n' "$said" >&2; exit $code; }
+  said=$(RAFTCTL_CREDENTIALS=$given raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data" --dry-run 2>&1) ||
+    { code=$?; printf '%s\n' "$said" >&2; exit $code; }
 fi
 cat "$cluster_file" >"$work/cluster.toml"
 if [ $background = yes ]; then
@@ -261,7 +260,8 @@ elif [ "$kind" != voter ] || [ $join = yes ]; then
   "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" "${options[@]}" 2>&1 |
     sed '/^start it: /d; /^if it replaces /d; /^otherwise, /d' >&2
 elif [ -n "$backup" ]; then
-  restore | sed '/^when every node is restored /d' >&2
+  RAFTCTL_CREDENTIALS=$given raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data" 2>&1 |
+    sed '/^when every node is restored /d' >&2
   update_access
 else
   "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"
