@@ -387,9 +387,10 @@ class Pki:
         if damage := self.damage(name):
             raise damage
         if paths.exists(path) or name in (NEXT_KEY_FILE, ACCESS_FILE, ISSUED):
+            why = "it has a token, which may be revoked or have other rights" if paths.exists(path / TOKEN_FILE) else ""
             raise RefusedError(
                 f"{path} exists already",
-                "existing files are not overwritten",
+                why or "existing files are not overwritten",
                 "give another name, or move it away",
                 code="E_EXISTS",
             )

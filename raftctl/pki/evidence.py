@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Sequence, Set
 
 from raftctl.cluster.revocations import Survey
 from raftctl.cluster.traffic import Listing
@@ -34,6 +34,7 @@ class Evidence:
         """By serial number."""
         self.connections: Counter[str] = Counter()
         """How many each serial number has open."""
+        self.listings: Sequence[Listing] = ()
         self.gaps: dict[str, str] = {}
         """The nodes and gateways whose clients' credentials are not known, each with the reason."""
         self.revoked = pki.access.revocations if pki else frozenset()
@@ -54,9 +55,9 @@ class Evidence:
         if node_of_gateway(credential.identity) in self.members:
             self._gateways.add(credential.identity.name)
 
-    def add_nodes(self, found: Survey, listings: Iterable[Listing], own: Caller) -> None:
+    def add_nodes(self, found: Survey, listings: Sequence[Listing], own: Caller) -> None:
         """Add what the members know, the recent clients of the nodes and gateways, and the caller."""
-        self.found, self.revoked, self.present = found, found.shared, found.present
+        self.found, self.listings, self.revoked, self.present = found, listings, found.shared, found.present
         self.members = {member.name for member in found.view.members}
         self.mentioned |= found.shared | found.unshared
         for record in found.records:

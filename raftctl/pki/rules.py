@@ -15,6 +15,8 @@ RENEW_DAYS: Final = 30
 DAY_S: Final = 86400.0
 SERIAL_DIGITS_MIN: Final = 8
 """Fewer hexadecimal digits, such as db01, are a name, unless a certificate with that serial number is known."""
+SECRET: Final = r"[A-Za-z0-9_-]{43}"
+"""The form of a token's secret."""
 
 
 def lifetime_days(certificate: Certificate) -> int:

@@ -17,7 +17,7 @@ from raftctl.pki.rules import certificate_host
 from raftctl.recovery.rescue import HOST
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.cli_common.errors import RefusedError, UsageError
-from raftnode.cli_common.text import quote
+from raftnode.cli_common.text import name_list, quote
 from raftnode.client.variables import CREDENTIALS
 from raftnode.command_line.command import Opt
 from raftnode.config.values import rfc3339
@@ -74,13 +74,17 @@ def issue(
     silence = learn_revocations(ctx, pki, cluster_file) if silence is None else silence
     hosts = _hosts(ctx, pki, nodes, gateways, cluster_file) if gateways or (nodes and not dry_run) else {}
     issued = write_certificates(ctx, pki, wanted, hosts, renews=renews)
-    if silence and (known := [name for name, former in issued.former.items() if former]):
-        ctx.output.warn(f"only {pki.access_file} was checked for a revocation of {', '.join(known)}: {silence}")
+    servers = [*nodes, *gateways]
+    # A server's new certificate has the same rights as ever. A client's may undo a narrowing.
+    harmless = set(servers).intersection(issued.new)
+    doubtful = [name for name, former in issued.former.items() if former and name not in harmless]
+    if silence and doubtful:
+        names = name_list(doubtful)
+        ctx.output.warn(f"warning: only {pki.access_file} was checked for a revocation of {names}: {silence}")
     ctx.output.emit(holders_report(ctx, pki, issued, changes=bool(issued.new)))
     if dry_run:
         return
     # A new node gets its first certificate when its machine is set up.
-    servers = [*nodes, *gateways]
     if not installs:
         renewed = [name for name in nodes if issued.former[name] is not None]
         _say_what_to_copy(ctx, pki, [*renewed, *gateways], cluster_file)
@@ -196,6 +200,11 @@ def say_what_still_works(ctx: CommandContext, pki: Pki, identity: Identity) -> N
             until = rfc3339(found.not_after)[:10]
             works = f"an older certificate ({grants(found.identity)}) still works until {until}; to revoke it now: "
             ctx.note(works + raftctl("tls revoke", found.serial, *pki.option))
+    say_wider_tokens(ctx, pki, identity)
+
+
+def say_wider_tokens(ctx: CommandContext, pki: Pki, identity: Identity) -> None:
+    """Name the valid tokens of a client that have a right that its new credentials lack."""
     for token in pki.valid_tokens:
         if token.identity.name == identity.name and not includes(identity, token.identity):
             works = f"warning: a token of {identity.name} ({grants(token.identity)}) has more rights; to revoke it: "

@@ -7,6 +7,7 @@ them again, and finishes an interrupted command.
 from functools import cache, partial
 
 from raftctl.cli.context import CommandContext
+from raftctl.cluster.clients_report import last_start
 from raftctl.commands.tls.issued import check_holder, holders_report, issue, say_whose, write_certificates
 from raftctl.commands.tls.revoke_target import Home, choose_target, find_home, prefer_admin
 from raftctl.commands.tls.revoking import finish, make_revocation
@@ -41,6 +42,8 @@ def replace_rights(ctx: CommandContext, pki: Pki, identity: Identity, days: int)
     lines = [f"{'would revoke' if is_dry else 'revoking'} the older {outcome.describe(each)}" for each in outcome.ended]
     changes = bool(outcome.new or write().new)
     ctx.output.emit(holders_report(ctx, pki, write(), changes=changes, also="\n".join(lines), **outcome.fields))
+    if any(not listing.missing for listing in outcome.evidence.listings):
+        ctx.note(f"{last_start(outcome.evidence.listings)}; a colleague's certificate may be only in their pki/")
     if not is_dry:
         say_whose(ctx, name, pki.directory / name)
     finish(ctx, outcome, ctx.command_line(offline=False))

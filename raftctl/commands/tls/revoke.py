@@ -9,10 +9,11 @@ from raftctl.cli.options import CLUSTER_FILE
 from raftctl.cluster.revocations import carry_over
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN
 from raftctl.commands.tls.revoke_subject import find_subject, shown
-from raftctl.commands.tls.revoke_target import Home, choose_target, find_home
+from raftctl.commands.tls.revoke_target import Home, choose_target, find_home, other_admin
 from raftctl.commands.tls.revoking import Outcome, finish, make_revocation, unlisted_clients
 from raftctl.deploy.tls_install import USER, install_options
 from raftctl.output.report import Report
+from raftctl.pki.admins import admin_name
 from raftctl.pki.evidence import Evidence
 from raftnode.cli_common.advice import Advice, advise, join, raftctl
 from raftnode.cli_common.errors import CommandError, NotFound, RefusedError, UsageError
@@ -72,7 +73,7 @@ def _revoke(ctx: CommandContext, home: Home, which: str) -> None:
         subject = find_subject(evidence, which)
         if not subject.is_known and not ctx.option("unknown"):
             raise _not_found(ctx, evidence, which)
-        _check_members(ctx, evidence, subject.label, subject.revocations)
+        _check_lockout(ctx, evidence, subject.label, subject.revocations)
         return subject.revocations
 
     ctx.show_option("which", shown(Evidence(home.pki), which))
@@ -81,8 +82,8 @@ def _revoke(ctx: CommandContext, home: Home, which: str) -> None:
     outcome = make_revocation(ctx, home, choose)
     evidence = outcome.evidence
     label, revocations, is_known = find_subject(evidence, which)
-    unknown = "" if is_known else f"nothing known matched; the {key_and_value(min(revocations))[0]} "
-    _report(ctx, outcome, unknown + label, known=is_known)
+    what = label if is_known else f"the {key_and_value(min(revocations))[0]} {label}"
+    _report(ctx, outcome, what, "" if is_known else "nothing known matched; ", known=is_known)
     servers = [each for each in evidence.matching(revocations) if evidence.is_server(each)]
     in_use = [each for each in servers if each.serial in evidence.present.get(each.identity.name, ())]
     for gateway in {each.identity.name for each in in_use if each.identity.kind != NODE}:
@@ -116,13 +117,18 @@ def _not_found(ctx: CommandContext, evidence: Evidence, which: str) -> CommandEr
     )
 
 
-def _check_members(ctx: CommandContext, evidence: Evidence, label: str, revocations: frozenset[str]) -> None:
-    """Raise RefusedError if a member would be locked out. Without the nodes, only warn of a node's certificate.
+def _check_lockout(ctx: CommandContext, evidence: Evidence, label: str, revocations: frozenset[str]) -> None:
+    """Raise RefusedError if a member would be locked out. Without the nodes, only warn, also of the last admin.
 
     A member's name does not revoke only its earlier certificates, because a stolen present key would then seem revoked.
     """
     pki, new = evidence.pki, revocations - evidence.revoked
     if evidence.found is None and pki is not None:
+        if pki.admins and not other_admin(pki, revocations):
+            what = f"warning: {pki.directory} then has no valid admin; issue one"
+            ctx.output.warn(
+                ctx.render(advise(what, "tls client", admin_name(pki, new), "--role", "admin", *pki.option))
+            )
         for name, found in pki.current.items():
             if found.identity.kind == NODE and by_serial(found.serial) in revocations:
                 locks_out = f"warning: if {name} is a member, a copy of this file locks it out; first renew it"
@@ -170,8 +176,11 @@ def _share_files(ctx: CommandContext, home: Home) -> None:
     finish(ctx, outcome, ctx.command_line())
 
 
-def _report(ctx: CommandContext, outcome: Outcome, label: str, **fields: Any) -> None:
+def _report(ctx: CommandContext, outcome: Outcome, label: str, remark: str = "", **fields: Any) -> None:
     text = f"would revoke {label}" if ctx.option("dry_run") and outcome.new else f"{label} {outcome.state}"
-    lines = [text if label else "nothing is left to share", *(f"  {outcome.describe(each)}" for each in outcome.ended)]
+    lines = [
+        remark + text if label else "nothing is left to share",
+        *(f"  {outcome.describe(each)}" for each in outcome.ended),
+    ]
     record, line = ctx.changed(bool(outcome.new), "\n".join(lines), **outcome.fields, **fields)
     ctx.output.emit(Report("tls.revoke", record, line, names=sorted(map(subject_of, outcome.new))))

@@ -6,7 +6,7 @@ import re
 from typing import Final, NamedTuple
 
 from raftctl.pki.evidence import Evidence, by_serials, has_expired
-from raftctl.pki.rules import SERIAL_DIGITS_MIN
+from raftctl.pki.rules import SECRET, SERIAL_DIGITS_MIN
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.config.access_file import token_serial
 from raftnode.config.paths import exists
@@ -20,7 +20,7 @@ _HEXADECIMAL: Final = r"(?i)(?:serial=|0x)?([0-9a-f]+(?::[0-9a-f]+)*)"
 _DECIMAL: Final = r"([0-9]{1,80})(?: \(0x[0-9a-f]+\))?"
 """As cfssl and step print it."""
 _HASH: Final = r"[0-9A-Fa-f]{64}"
-_SECRET: Final = r"[A-Za-z0-9_-]{43}"
+_PART_OF_SECRET: Final = r"[A-Za-z0-9_-]{32}"
 
 SERIAL_DIGITS: Final = 40
 """The most hexadecimal digits in a certificate's serial number (RFC 5280)."""
@@ -41,7 +41,7 @@ def shown(evidence: Evidence, which: str) -> str:
     """Return the argument for messages and advice."""
     if serial := next((each for each in _as_token(which) if each in evidence.credentials), ""):
         return serial
-    return "TOKEN" if re.fullmatch(f"{_HASH}|{_SECRET}", which) and not evidence.named(which) else which
+    return "TOKEN" if _may_be_token(which) and not evidence.named(which) else which
 
 
 def find_subject(evidence: Evidence, which: str) -> Subject:
@@ -66,10 +66,10 @@ def find_subject(evidence: Evidence, which: str) -> Subject:
 
 def _without_credential(evidence: Evidence, which: str) -> Subject:
     """Return the name or the hexadecimal serial number in an argument that matches no credential."""
-    if re.fullmatch(f"{_HASH}|{_SECRET}", which):
+    if _may_be_token(which):
         raise NotFound(
             "no token with this secret or hash is known; nothing was revoked",
-            "the argument has the form of one, so it is not taken as a name or a serial number",
+            "the argument looks like one, so it is not taken as a name or a serial number",
             "repeat this beside the pki/ that has the token; or give its name, or the serial number that whoami shows",
         )
     serial = _hexadecimal(which)
@@ -122,9 +122,16 @@ def _decimal(which: str) -> str:
 
 
 def _as_token(which: str) -> list[str]:
-    """Return the serial numbers of the tokens that have the argument as their secret or as their hash."""
-    hashes = [hashlib.sha256(os.fsencode(which)).hexdigest(), *re.findall(rf"\A{_HASH}\Z", which)]
-    return list(map(token_serial, hashes))
+    """Return the serial numbers of the tokens whose hash is the argument, or whose secret is in it."""
+    secrets = [which, *re.findall(f"(?=({SECRET}))", which)]
+    hashes = [hashlib.sha256(os.fsencode(secret)).hexdigest() for secret in secrets]
+    return list(map(token_serial, hashes + re.findall(rf"\A{_HASH}\Z", which)))
+
+
+def _may_be_token(which: str) -> bool:
+    """Return whether an argument has the form of a hash, of a secret, or of one that was copied badly."""
+    has_both_cases = not (which.islower() or which.isupper() or _hexadecimal(which))
+    return bool(re.fullmatch(f"{_HASH}|{SECRET}", which) or (has_both_cases and re.search(_PART_OF_SECRET, which)))
 
 
 def _is_name(which: str) -> bool:

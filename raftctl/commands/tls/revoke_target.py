@@ -108,7 +108,8 @@ def choose_target(ctx: CommandContext, home: Home) -> None:
         )
     if credentials and not ctx.target.origin.file and not ctx.target.credentials:
         ctx.use_credentials(credentials)
-    if (own := own_caller(ctx, pki)) is not None:
+    # Without another admin, the nodes decide: the revocation may be only in the file.
+    if pki.admins and (own := own_caller(ctx, pki)) is not None:
         keep_access(ctx, pki, own, pki.access.revocations)
 
 
@@ -138,7 +139,7 @@ def keep_access(ctx: CommandContext, pki: Pki | None, own: Caller, revocations: 
     if pki is None:
         advice = advise("on the machine that has the CA, issue another admin", "tls client NAME --role admin")
         advice += "; then repeat the command with its --credentials"
-    elif directory := _other_admin(pki, revocations):
+    elif directory := other_admin(pki, revocations):
         note: str = f"using {directory}, because the revocations include the credentials of {own.identity}"
         if context := ctx.target.credentials_origin.context:
             note = advise(f"{note}; afterward", "context set", context, "--credentials", os.path.abspath(directory))
@@ -161,12 +162,13 @@ def prefer_admin(ctx: CommandContext, pki: Pki, revocations: Set[str]) -> None:
     own = own_caller(ctx, pki)
     if ctx.option("credentials") or (own and (own.identity.kind == NODE or "admin" in own.identity.roles)):
         return
-    if directory := _other_admin(pki, revocations) or next(iter(node_credentials(pki)), ""):
+    if directory := other_admin(pki, revocations) or next(iter(node_credentials(pki)), ""):
         ctx.note(f"using {directory}, because only an admin or a node may revoke")
         ctx.use_credentials(directory)
 
 
-def _other_admin(pki: Pki, revocations: Set[str]) -> str:
+def other_admin(pki: Pki, revocations: Set[str]) -> str:
+    """Return the directory of a valid admin that these revocations leave; "" if there is none."""
     current = pki.current
     for name in pki.admins:
         if revocations.isdisjoint(revocations_of(Caller(current[name].identity, serial=current[name].serial))):

@@ -9,7 +9,15 @@ from typing import Annotated
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
-from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, check_new_client, find_pki, is_equivalent, say_whose
+from raftctl.commands.tls.issued import (
+    DIRECTORY,
+    DRY_RUN,
+    check_new_client,
+    find_pki,
+    is_equivalent,
+    say_whose,
+    say_wider_tokens,
+)
 from raftctl.commands.tls.rights import PREFIX, READ, ROLE, WRITE, RightOptions, client_identity
 from raftctl.deploy.tls_install import INSTALL, USER, install, installing
 from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
@@ -76,7 +84,7 @@ def token(
                 authority.add_access(render_token(Token(identity, _sha256(secret), until)))
                 write_token(f"{secret}\n".encode())
     if kept and silence:
-        ctx.output.warn(f"only {authority.access_file} was checked for a revocation of {name}: {silence}")
+        ctx.output.warn(f"warning: only {authority.access_file} was checked for a revocation of {name}: {silence}")
     emit = ctx.output.emit_beside if is_standard_output(place) and not dry_run else ctx.output.emit
     record, line = ctx.changed(
         kept is None,
@@ -97,6 +105,7 @@ def token(
     else:
         places = find_places(ctx, authority, own_cluster_file(ctx, authority, cluster_file))
         ctx.note("it is valid on the nodes that have the new access.toml:", *places.copy_access(authority))
+    say_wider_tokens(ctx, authority, identity)
 
 
 def _present_token(pki: Pki, identity: Identity) -> Token | None:

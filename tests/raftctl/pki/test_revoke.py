@@ -158,6 +158,36 @@ def test_a_secret_is_never_printed_stored_or_sent(cli, demo, token, case, is_kno
     )
 
 
+@pytest.mark.parametrize("pasted", ["{}.", "Bearer {}", "'{}'", "x{}"])
+def test_a_secret_that_is_pasted_with_more_still_matches(cli, demo, token, pasted):
+    done = cli("tls revoke --unknown -f demo", pasted.format(token[0]))
+    assert (demo.nodes.shared, token[0] in done.out + done.err) == ({by_serial(token[1].serial)}, False)
+
+
+@pytest.mark.parametrize(
+    "words", ["{:.32}", "{}. --unknown", "-B{:.41}", "--{:.41}", "-o{:.41}", "ci {}", "{} --ofline"]
+)
+def test_no_mistake_prints_what_may_be_a_secret(cli, demo, words):
+    secret = "Xq7_" + "aZ3" * 13
+    done = cli(f"tls revoke -f demo {words.format(secret)}")
+    assert (done.code in (2, 3), secret[:20] in done.err, demo.nodes.shared) == (True, False, set())
+
+
+def test_offline_warns_of_the_last_admin_which_still_revokes_others(cli, demo):
+    issued("billing")
+    assert "no valid admin" not in cli("tls revoke billing --offline -f demo").err
+    done = cli("tls revoke admin --offline -f demo")
+    assert (cli("tls revoke billing -f demo").code, demo.nodes.shared) == (0, {by_name("billing")})
+    assert (cli(done.advice[0]).code, Pki("demo/pki").admins) == (0, ["admin2"])
+
+
+def test_the_commands_that_copy_the_file_warn_if_it_locks_out_a_member(cli, demo):
+    assert cli("tls revoke n1 --offline -f demo").code == 0
+    for line in ("token ci --role reader", "node n2"):
+        assert "warning: this access.toml locks out n1" in cli(f"tls {line} -f demo").err
+    assert "locks out" not in cli("tls renew n1 n2 -f demo").err
+
+
 def test_a_name_with_the_form_of_a_secret_is_revoked_if_it_is_known(cli, demo):
     issued(name := "x" * 43)
     assert (cli(f"tls revoke {name} -f demo").code, demo.nodes.shared) == (0, {by_name(name)})
@@ -193,6 +223,7 @@ def test_an_argument_that_matches_two_credentials_is_refused(cli, demo, form):
 def test_anything_else_needs_unknown_and_the_result_says_so(cli, demo, which, revocation):
     refused = cli(f"tls revoke {which} -f demo")
     assert (refused.error, demo.nodes.shared) == ("E_NOT_FOUND", set())
+    assert "nothing known matched; would revoke the " in cli(f"tls revoke {which} -f demo --unknown --dry-run").out
     done = cli(refused.advice[-1])
     assert done.out == f"changed: true  nothing known matched; the {revocation.replace(':', ' ')} is revoked\n"
     assert demo.nodes.shared == {revocation}
@@ -262,6 +293,12 @@ def test_a_repeated_tls_token_keeps_a_valid_token_with_the_same_rights(cli, demo
     assert [cli(f"tls token ci --role {role} -f demo").error for role in ("reader", "admin")] == ["E_EXISTS"] * 2
     demo.nodes.shared.add(by_serial(token[1].serial))
     assert (cli("tls token ci --role writer -f demo").error, tree(Path("demo/pki"))) == ("E_EXISTS", before)
+
+
+def test_a_narrower_token_names_the_wider_one_that_still_works(cli, demo, token):
+    assert "has a token" in cli("tls token ci --role reader -f demo").err
+    done = cli("tls token ci --role reader --file second -f demo")
+    assert (cli(done.advice[-1]).code, demo.nodes.shared) == (0, {by_serial(token[1].serial)})
 
 
 def test_no_new_secret_looks_like_an_option(cli, demo, monkeypatch):

@@ -324,6 +324,7 @@ def test_the_wider_credentials_of_the_recent_clients_are_revoked_too(cli, demo, 
     done = cli(NARROW)
     assert (done.code, demo.nodes.shared & {"serial:A1", "serial:B2", "serial:C3"}) == (0, {"serial:A1", "serial:B2"})
     assert "token B2 (writer) of bob, with 1 open connection" in done.out
+    assert "lists no earlier clients" in done.err
 
 
 @pytest.mark.parametrize("asks", [False, True], ids=["no node is named", "no node answers"])
