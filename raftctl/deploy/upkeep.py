@@ -384,8 +384,8 @@ class UpkeepPlanner(RolloutPlanner):
             if directory := self.report(place).credentials:
                 plan.notes.append(
                     f"warning: {place.name} reads its TLS files from {printable(directory)}, so this command's "
-                    "revocations and renewals do not reach it; start it without --credentials, or give --install to "
-                    "the commands that revoke and renew: see RENEW CERTIFICATES in raft-operations(7)"
+                    "tokens and renewals do not reach it; start it without --credentials, or give --install to "
+                    "the commands that issue them: see RENEW CERTIFICATES in raft-operations(7)"
                 )
         versions = {place.name: programs_of(self.report(place).package) or "no package" for place in self.kept}
         if len(set(versions.values())) > 1 and not self.wishes.upgrade:
