@@ -43,8 +43,9 @@ class Loader:
     def load(self) -> None:
         """Load the credentials and the access list, each if it is usable. TLS begins only with both."""
         self._taken = self._files.stamp
-        access = self._load_access()
-        credentials = self._load_credentials(self._security.access if access is None else access)
+        credentials, access = self._load_credentials(), self._load_access()
+        if credentials is not None:
+            credentials = self._unless_revoked(credentials, access or self._security.access)
         old = self._security.credentials
         if old is None and (credentials is None or access is None):
             return
@@ -62,7 +63,7 @@ class Loader:
             self.failures[what] = kind, f"{reason}; {advice}"
             self._on_failure(reason)
 
-    def _load_credentials(self, access: AccessList) -> Credentials | None:
+    def _load_credentials(self) -> Credentials | None:
         old = self._security.credentials
         try:
             found = self._files.load_credentials()
@@ -75,14 +76,18 @@ class Loader:
             advice = f"if that clock is right, renew it: raftctl tls renew {quote(found.certificate.identity.name)}"
             self.failed("credentials", error.reason, advice, kind=error.code)
             return None
-        new = found.certificate
-        if old is not None and new.serial != old.certificate.serial and is_revoked(new, access, self._security.shared):
-            reason = f"the new certificate {new.serial} is revoked, so {old.certificate.serial} stays in use"
-            advice = f"replace it before the next restart: raftctl tls renew {quote(new.identity.name)}"
-            self.failed("credentials", reason, advice)
-            return None
-        self.failures.pop("credentials", None)
         return found
+
+    def _unless_revoked(self, found: Credentials, access: AccessList) -> Credentials | None:
+        """The last check of the credentials. It needs the access.toml that comes with them."""
+        old, new = self._security.credentials, found.certificate
+        if old is None or new.serial == old.certificate.serial or not is_revoked(new, access, self._security.shared):
+            self.failures.pop("credentials", None)
+            return found
+        reason = f"the new certificate {new.serial} is revoked, so {old.certificate.serial} stays in use"
+        advice = f"replace it before the next restart: raftctl tls renew {quote(new.identity.name)}"
+        self.failed("credentials", reason, advice)
+        return None
 
     def _load_access(self) -> AccessList | None:
         try:

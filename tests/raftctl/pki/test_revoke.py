@@ -138,6 +138,7 @@ def test_a_known_token_matches_by_its_hash_and_by_its_secret(cli, demo, token, b
     assert (done.code, demo.nodes.shared, in_file()) == (0, {by_serial(entry.serial)}, {by_serial(entry.serial)})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_known", [False, True])
 @pytest.mark.parametrize(
     "case", ["", "--unknown", "--offline", "--dry-run", "-o json", "silent", "unconfirmed", "lone"]
@@ -270,6 +271,7 @@ def test_it_says_whose_clients_it_cannot_see(cli, demo):
     assert demo.nodes.shared == {by_name("billing")}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", ["client {} --role reader", "token {} --role reader --file -", "node {}"])
 @pytest.mark.parametrize("name", ["Admin", "CI", "N2"])
 def test_no_new_name_differs_from_another_only_in_case(cli, demo, token, line, name):
