@@ -34,7 +34,7 @@ def test_a_drill_leaves_production_alone(team: Team) -> None:
     team.cut_off(1)
     assert team.deploy("drill", RESTORE).code == 0
     team.heal()
-    assert team.tls("prod", "revoke intern --install").code == 0
+    team.revoke("prod", "intern")
 
     _stop, forget, _repeat = advice_in(team.deploy("drill"))
     assert team.deploy("prod", RESTORE).code == 0
@@ -67,7 +67,7 @@ def test_the_wiped_machine_of_a_drill_can_join_production(team: Team) -> None:
     begin_drill(team)
     team.cut_off(1)
     team.deploy("drill", RESTORE)
-    team.tls("drill", "revoke intern --install")
+    team.revoke("drill", "intern")
     team.heal()
     team.wipe(6)
     team.write_nodes("prod", {"n1": 1, "n6": 6})
@@ -80,7 +80,7 @@ def test_a_revocation_survives_the_data_directories(team: Team) -> None:
         team.site.root(1) / "var/lib/raftnode-backups/deployment.json",
         team.site.data(1) / "tls/deployment.json",
     )
-    team.tls("prod", "revoke intern --install")
+    team.revoke("prod", "intern")
     before = own.read_text()
     team.shell(f"rm {spare}")
     assert (team.deploy("prod").code, spare.read_text(), own.read_text()) == (0, before, before)
@@ -98,7 +98,8 @@ def test_a_wiped_machine_gets_only_the_record_beside_its_backups(team: Team) -> 
     team.deploy("prod")
     team.wipe(3)
     assert team.deploy("prod").code == 6
-    team.tls("prod", "revoke intern --install --timeout 1s")
+    team.tls("prod", "revoke intern --timeout 1s")
+    team.tls("prod", "node n1 n2 n3 --install --timeout 1s")
     assert list(team.site.data(3).iterdir()) == []
     assert "intern" in (team.site.root(3) / "var/lib/raftnode-backups/deployment.json").read_text()
 
@@ -107,8 +108,9 @@ def test_a_wiped_machine_gets_only_the_record_beside_its_backups(team: Team) -> 
 def test_revocations_and_a_lost_ca_survive_the_machine_beside_a_copied_backup(team: Team) -> None:
     """The older directory's certificate of n1 is among them."""
     leaked = open_pki("prod/pki").current["n1"].serial
-    for words in ("revoke intern", "renew n1", f"revoke {leaked}"):
-        assert team.tls("prod", f"{words} --install").code == 0
+    team.revoke("prod", "intern")
+    assert team.tls("prod", "renew n1 --install").code == 0
+    team.revoke("prod", leaked)
     team.clone("prod", "clone")
     team.deploy("clone", "--adopt 127.0.0.1 --yes")
     team.back_up(1)
@@ -126,7 +128,7 @@ def test_revocations_and_a_lost_ca_survive_the_machine_beside_a_copied_backup(te
 
 def test_a_revocation_in_the_spare_record_outlasts_a_restore_by_an_older_version(team: Team) -> None:
     """Version 0.5.0 neither reads nor writes that record."""
-    team.tls("prod", "revoke intern --install")
+    team.revoke("prod", "intern")
     spare = team.site.root(1) / "var/lib/raftnode-backups/deployment.json"
     unseen = spare.read_text()
     spare.unlink()
@@ -201,11 +203,7 @@ def test_an_open_question_holds_no_lock(team: Team, colleague: str, code: int) -
     """After the answer, the run sees what has happened since. It stops the gateway too."""
     team.deploy("prod", "--gateway")
     team.copy("prod", "colleague")
-    revocations = []
-    run = team.deploy(
-        "prod", "--retire", before_answer=lambda: revocations.append(team.tls(colleague, "revoke intern --install"))
-    )
-    assert (revocations[0].code, run.code) == (0, code)
+    assert team.deploy("prod", "--retire", before_answer=lambda: team.revoke(colleague, "intern")).code == code
 
 
 def test_a_stale_clone_starts_a_node_and_names_what_needs_the_key(team: Team) -> None:
@@ -227,7 +225,7 @@ def test_a_stale_clone_starts_a_node_and_names_what_needs_the_key(team: Team) ->
 
 
 def test_an_adoption_keeps_the_revocations_of_the_directory(team: Team) -> None:
-    team.tls("prod", "revoke billing --install")
+    team.revoke("prod", "billing")
     team.tls("colleague", "revoke intern --offline")
     assert team.deploy("colleague", "--adopt 127.0.0.1").directory_after.revoked == {"billing", "intern"}
 

@@ -70,7 +70,7 @@ def test_the_plan_names_an_rclone_conf_that_differs(team: Team) -> None:
 def test_a_clone_names_the_clients_that_it_cannot_renew(team: Team) -> None:
     """They still have unexpired certificates of a forgotten CA too."""
     rotate(team, "prod")
-    team.tls("prod", "revoke intern --install")
+    team.revoke("prod", "intern")
     team.clone("prod", "clone")
     team.hand_over_keys("prod", "clone")
     rotate(team, "clone", ROTATION[:2])

@@ -460,7 +460,8 @@ class Stories:
         team, directory, colleague = self.team, self.latest, self.anyone()
 
         def revoke() -> None:
-            run = team.tls(colleague, f"revoke {self.any_client()} --install --timeout 2s")
+            team.tls(colleague, f"revoke {self.any_client()} --timeout 2s")
+            run = team.deploy(colleague)
             with team.checking():
                 assert "E_CONFLICT" not in run.output, "an open question blocks a colleague"
 

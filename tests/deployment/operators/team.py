@@ -110,6 +110,11 @@ class Team:
     def tls(self, directory: str, words: str, **faults) -> Run:
         return self.run(directory, f"tls {words} -f {directory}/cluster.toml", **faults)
 
+    def revoke(self, directory: str, which: str) -> None:
+        """Revoke, and record that on the machines, as the guide says."""
+        assert self.tls(directory, f"revoke {which}").code == 0
+        assert self.deploy(directory).code == 0
+
     def run(
         self,
         directory: str,
