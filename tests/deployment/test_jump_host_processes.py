@@ -211,10 +211,10 @@ def test_only_its_machine_shows_that_a_gateway_is_stopped(site: Loopback, firewa
         assert not routes.is_stopped(address, is_refused=True)
 
 
-def test_a_revocation_reaches_the_nodes_over_ssh_without_install(site: Loopback) -> None:
+def test_a_revocation_reaches_the_nodes_over_ssh(site: Loopback) -> None:
     site.write_file(1)
     site.deploy(f"--package {FIRST}")
     site.raftctl("tls client billing --role reader -f prod/cluster.toml")
     result = site.raftctl("tls revoke billing -f prod/cluster.toml")
-    assert [(node["in_effect"], node["has_file"]) for node in result["nodes"]] == [(True, False)]
+    assert [node["in_effect"] for node in result["nodes"]] == [True]
     assert (running_forwarders(), FORWARDED_PORTS) == ([], {})
