@@ -263,8 +263,9 @@ def shape(table: list[str]) -> tuple[list[str], list[list[str]]]:
 def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path) -> None:
     """Backup and restore: the page's own lines, run one after the other, end in a cluster with the old keys."""
     lines = re.findall(r"^ *(?:\$ )?raftctl (snapshot .+)$", OPERATIONS["backup"] + reference("restore"), re.MULTILINE)
-    assert [line.split()[1] for line in lines] == ["save", "rehearse", "inspect", "restore"]
-    save, rehearse, inspect, restore = lines
+    # The last two are those for Compose, which tests/containers runs.
+    assert [line.split()[1] for line in lines] == ["save", "rehearse", "inspect", "restore", "verify", "restore"]
+    save, rehearse, inspect, restore = lines[:4]
     with running_cluster(tmp_path) as cluster:
         cluster.raftctl("kv", "put", "greeting", "hello")
         run_in(tmp_path, cluster, save)

@@ -126,7 +126,9 @@ def test_clients_stay_with_their_node_while_a_second_one_answers_at_its_own_addr
 def test_the_comments_of_the_compose_file_work(host, compose):
     said = compose(COMMENTS)
     assert said.count("\nhello\n") == 1
-    assert said.endswith("hello\nhello\nchanged: true  billing is revoked\n")
+    *_, result, ended = said.splitlines()
+    assert said.endswith(f"hello\nhello\n{result}\n{ended}\n")
+    assert (result, "(writer) of billing" in ended) == ("changed: true  billing is revoked", True)
     assert json.loads(host.run("raftctl snapshot inspect raft-files/backup.snap -o json"))["keys"] == 1
 
 
