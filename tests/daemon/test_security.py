@@ -257,3 +257,14 @@ def test_a_token_that_was_replaced_no_longer_counts(security: Security, tmp_path
     with pytest.raises(TlsError) as refused:
         security.check(caller)
     assert (refused.value.code, refused.value.cause) == (hello.REJECT_DENIED, hello.DENIED_TOKEN_UNKNOWN)
+
+
+def test_a_gateways_certificate_needs_a_member_and_a_client_with_such_a_name_does_not(security: Security) -> None:
+    client = certificate("raft://demo/client/n3-gateway?role=writer")
+    gateway = client._replace(has_hosts=True)
+    for members in (None, frozenset({"n3"})):
+        security.members = members
+        assert security.identify(gateway, "").gateway_of == "n3"
+    security.members = frozenset({"n1"})
+    assert refusal(security, gateway)[1].endswith("n3 is not a member")
+    assert security.identify(client, "").gateway_of == ""

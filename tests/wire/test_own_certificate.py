@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftnode.wire.identity import CLIENT, Identity
-from raftnode.wire.tls import Credentials, _der_dates, _der_uris
+from raftnode.wire.tls import Credentials, _der_dates, _der_seconds, _der_uris
 from tests.support.certificates import authority
 
 ALICE = "raft://demo/client/alice?role=writer"
@@ -64,3 +64,9 @@ def test_uris_of_every_length_around_the_changes_of_the_encoding(lengths: range)
 @given(st.lists(NAMES, max_size=5), st.tuples(TIMES, TIMES), st.integers(1, 2**159 - 1), st.binary(max_size=300))
 def test_any_names_dates_and_other_extensions(names, times, serial, other) -> None:
     check(names, times, serial, other)
+
+
+@pytest.mark.parametrize("text", [b"202601010000001Z", b"2026010100000Z", b"20260101 0 0 0Z"])
+def test_a_date_of_another_form_is_not_guessed(text) -> None:
+    with pytest.raises(ValueError, match="unusual form"):
+        _der_seconds(0x18, text)

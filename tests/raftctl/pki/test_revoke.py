@@ -2,13 +2,14 @@
 
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from raftctl.pki.directory import Pki
 from raftnode.wire import client as wire
 from raftnode.wire.identity import CLIENT, Caller, Identity
-from raftnode.wire.revocations import ConnectedGateway, by_name, by_serial
+from raftnode.wire.revocations import ConnectedGateway, ShownCertificates, by_name, by_serial
 from tests.raftctl.data_dirs import tree
 from tests.raftctl.launcher.scripted_demo import ScriptedDemo
 from tests.support.fake_node import HANG_UP
@@ -186,7 +187,18 @@ def test_the_commands_that_copy_the_file_warn_if_it_locks_out_a_member(cli, demo
     assert cli("tls revoke n1 --offline -f demo").code == 0
     for line in ("token ci --role reader", "node n2"):
         assert "warning: this access.toml locks out n1" in cli(f"tls {line} -f demo").err
-    assert "locks out" not in cli("tls renew n1 n2 -f demo").err
+    for line in ("init --rotate trust", "renew n1 n2"):
+        assert "locks out" not in cli(f"tls {line} -f demo").err
+
+
+def test_a_member_is_refused_by_its_name_and_by_its_present_certificate(cli, demo):
+    for which in ("n2", demo.nodes.shown[2].node[-1]):
+        assert (cli(f"tls revoke {which} -f demo").error, demo.nodes.shared) == ("E_REFUSED", set())
+
+
+def test_the_gateway_of_a_former_member_loses_its_certificates_and_keeps_its_name(cli, demo):
+    demo.nodes.shown[9] = ShownCertificates(9, "n9", ("A1",), ("B1", "B2"))
+    assert (cli("tls revoke n9-gateway -f demo").code, demo.nodes.shared) == (0, {"serial:B1", "serial:B2"})
 
 
 def test_a_name_with_the_form_of_a_secret_is_revoked_if_it_is_known(cli, demo):
@@ -295,6 +307,12 @@ def test_a_repeated_tls_token_keeps_a_valid_token_with_the_same_rights(cli, demo
     assert [cli(f"tls token ci --role {role} -f demo").error for role in ("reader", "admin")] == ["E_EXISTS"] * 2
     demo.nodes.shared.add(by_serial(token[1].serial))
     assert (cli("tls token ci --role writer -f demo").error, tree(Path("demo/pki"))) == ("E_EXISTS", before)
+
+
+def test_an_expired_token_is_not_kept(cli, demo, token, monkeypatch):
+    assert "give that directory only to ci" in cli("tls token ci --role writer -f demo").err
+    monkeypatch.setattr("raftctl.pki.directory.time", SimpleNamespace(time=lambda: token[1].ends_at + 1))
+    assert cli("tls token ci --role writer -f demo").error == "E_EXISTS"
 
 
 def test_a_narrower_token_names_the_wider_one_that_still_works(cli, demo, token):

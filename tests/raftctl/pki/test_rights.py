@@ -307,7 +307,7 @@ def test_a_wider_token_is_named_until_a_narrowing_revokes_it(cli: Cli, demo: Scr
     assert (done.err.count("warning: a token of"), "a token of bob (writer) has more rights" in done.err) == (1, True)
     wide, done = Pki("demo/pki").access.tokens[0].serial, cli(NARROW)
     assert (done.code, demo.nodes.shared, "a token of" in done.err) == (0, {by_serial(wide)}, False)
-    assert f"the older token {wide} (writer) of bob" in done.out
+    assert done.out.startswith(f"changed: true  revoking the older token {wide} (writer) of bob")
 
 
 def seen(demo, name, role, serial, by="certificate"):
