@@ -57,6 +57,11 @@ _HOLDERS: Final = (r"(?:raft://[^/]*)?/?client[/ ]([^/?]*)(?:\?.*)?", r".*\bCN ?
 _KEYS: Final = {"token": ("name", "sha256", "roles", "prefixes", "until"), "revoked": ("serial", "name")}
 
 
+def token_hash(secret: str) -> str:
+    """Return the SHA-256 that access.toml has for a secret. A command's argument may have bytes that are not UTF-8."""
+    return hashlib.sha256(secret.encode(errors="surrogateescape")).hexdigest()
+
+
 def token_serial(sha256: str) -> str:
     """Return the serial number of the token with this SHA-256, which is its first half."""
     return parse_serial(sha256[:32])
@@ -127,7 +132,7 @@ class AccessList:
 
     def find(self, secret: str, cluster: str) -> Caller | None:
         """Return the owner of a token, as a client of `cluster`; None: unknown. The token may have ended."""
-        digest = hashlib.sha256(secret.encode()).hexdigest()
+        digest = token_hash(secret)
         for token in self.tokens:
             if hmac.compare_digest(token.sha256, digest):
                 identity = msgspec.structs.replace(token.identity, cluster=cluster)

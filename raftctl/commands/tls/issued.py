@@ -78,9 +78,7 @@ def issue(
     # A server's new certificate has the same rights as ever. A client's may undo a narrowing.
     harmless = set(servers).intersection(issued.new)
     doubtful = [name for name, former in issued.former.items() if former and name not in harmless]
-    if silence and doubtful:
-        names = name_list(doubtful)
-        ctx.output.warn(f"warning: only {pki.access_file} was checked for a revocation of {names}: {silence}")
+    warn_of_silence(ctx, pki, doubtful, silence)
     ctx.output.emit(holders_report(ctx, pki, issued, changes=bool(issued.new)))
     if dry_run:
         return
@@ -93,6 +91,13 @@ def issue(
             say_whose(ctx, name, pki.directory / name)
     if installs and servers:
         install(ctx, pki, cluster_file, servers)
+
+
+def warn_of_silence(ctx: CommandContext, pki: Pki, names: Sequence[str], silence: str) -> None:
+    """Say that these holders may be revoked, if `learn_revocations()` could not ask the nodes."""
+    if silence and names:
+        what = f"only {pki.access_file} was checked for a revocation of {name_list(names)}"
+        ctx.output.warn(f"warning: {what}: {silence}")
 
 
 def write_certificates(

@@ -1,14 +1,12 @@
 """Decides what the argument of `tls revoke` means. It may be a token's secret, so only `shown()` may be printed."""
 
-import hashlib
-import os
 import re
 from typing import Final, NamedTuple
 
 from raftctl.pki.evidence import Evidence, by_serials, has_expired
 from raftctl.pki.rules import SECRET, SERIAL_DIGITS_MIN
 from raftnode.cli_common.errors import NotFound, UsageError
-from raftnode.config.access_file import token_serial
+from raftnode.config.access_file import token_hash, token_serial
 from raftnode.config.paths import exists
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.gateway import GATEWAY_SUFFIX
@@ -25,7 +23,7 @@ _PART_OF_SECRET: Final = r"[A-Za-z0-9_-]{32}"
 SERIAL_DIGITS: Final = 40
 """The most hexadecimal digits in a certificate's serial number (RFC 5280)."""
 DECIMAL_DIGITS: Final = 20
-"""A random number with so many hexadecimal digits almost always has a letter."""
+"""From this length on, digits without a letter count as decimal, because a random hexadecimal number has one."""
 
 
 class Subject(NamedTuple):
@@ -124,12 +122,12 @@ def _decimal(which: str) -> str:
 def _as_token(which: str) -> list[str]:
     """Return the serial numbers of the tokens whose hash is the argument, or whose secret is in it."""
     secrets = [which, *re.findall(f"(?=({SECRET}))", which)]
-    hashes = [hashlib.sha256(os.fsencode(secret)).hexdigest() for secret in secrets]
+    hashes = list(map(token_hash, secrets))
     return list(map(token_serial, hashes + re.findall(rf"\A{_HASH}\Z", which)))
 
 
 def _may_be_token(which: str) -> bool:
-    """Return whether an argument has the form of a hash, of a secret, or of one that was copied badly."""
+    """Return whether an argument looks like a token's hash, its secret, or a part of its secret."""
     has_both_cases = not (which.islower() or which.isupper() or _hexadecimal(which))
     return bool(re.fullmatch(f"{_HASH}|{SECRET}", which) or (has_both_cases and re.search(_PART_OF_SECRET, which)))
 

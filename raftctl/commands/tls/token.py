@@ -1,6 +1,5 @@
 """raftctl tls token: makes a secret for a client without a certificate."""
 
-import hashlib
 import secrets
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
@@ -17,6 +16,7 @@ from raftctl.commands.tls.issued import (
     is_equivalent,
     say_whose,
     say_wider_tokens,
+    warn_of_silence,
 )
 from raftctl.commands.tls.rights import PREFIX, READ, ROLE, WRITE, RightOptions, client_identity
 from raftctl.deploy.tls_install import INSTALL, USER, install, installing
@@ -28,7 +28,7 @@ from raftctl.pki.rules import CLIENT_DAYS
 from raftnode.cli_common.denials import unusable_credentials
 from raftnode.client.connections.token_file import TOKEN_FILE, read_token
 from raftnode.command_line.command import Arg, Opt
-from raftnode.config.access_file import Token, render_token
+from raftnode.config.access_file import Token, render_token, token_hash
 from raftnode.config.paths import exists
 from raftnode.config.values import rfc3339
 from raftnode.wire.identity import Identity
@@ -81,10 +81,9 @@ def token(
                 if file is None
                 else destination(ctx.output, file, replace=False) as write_token
             ):
-                authority.add_access(render_token(Token(identity, _sha256(secret), until)))
+                authority.add_access(render_token(Token(identity, token_hash(secret), until)))
                 write_token(f"{secret}\n".encode())
-    if kept and silence:
-        ctx.output.warn(f"warning: only {authority.access_file} was checked for a revocation of {name}: {silence}")
+    warn_of_silence(ctx, authority, [name] if kept else [], silence)
     emit = ctx.output.emit_beside if is_standard_output(place) and not dry_run else ctx.output.emit
     record, line = ctx.changed(
         kept is None,
@@ -114,7 +113,7 @@ def _present_token(pki: Pki, identity: Identity) -> Token | None:
     if not exists(directory / TOKEN_FILE):
         return None
     try:
-        sha256 = _sha256(read_token(str(directory), ""))
+        sha256 = token_hash(read_token(str(directory), ""))
     except CredentialsError as error:
         raise unusable_credentials(str(error)) from error
     found = next((token for token in pki.valid_tokens if token.sha256 == sha256), None)
@@ -126,7 +125,3 @@ def _new_secret() -> str:
     while (secret := secrets.token_urlsafe(32)).startswith("-"):
         pass
     return secret
-
-
-def _sha256(secret: str) -> str:
-    return hashlib.sha256(secret.encode()).hexdigest()
