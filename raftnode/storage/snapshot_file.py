@@ -13,7 +13,7 @@ Everything before the trailer depends only on the state, so nodes that take a sn
 same bytes. The end block's crc covers all of them, and is the snapshot's checksum. So another node can finish a
 transfer that one node began.
 
-The head of a backup may also say whom the cluster admitted: see `BackupHead`. A node never writes that.
+The head of a backup may also have the revocations and `has_tls`: see `BackupHead`. A node never writes them.
 """
 
 import struct
